@@ -3,6 +3,8 @@
 //! These are the commands of the first release. Later ones are in `apply/later.rs`. Tests in raft-store
 //! compare their encoding with golden bytes.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -21,14 +23,15 @@ pub struct Entry {
     /// comes before the command, which is long, so that the writer learns early which format version the
     /// entry needs.
     pub by: Added<2, Option<TokenId>>,
-    pub command: Command,
+    /// Shared with its proposer, which may have to send it again.
+    pub command: Arc<Command>,
 }
 
 impl Entry {
     /// An entry that a node proposes by itself, not for a person.
     #[must_use]
     pub fn new(at: Timestamp, command: Command) -> Self {
-        Self { at, command, by: Added::default() }
+        Self { at, command: Arc::new(command), by: Added::default() }
     }
 }
 

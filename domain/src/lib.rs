@@ -105,3 +105,8 @@ fn shared(text: &str) -> std::sync::Arc<str> {
     // The default needs no allocation.
     if text.is_empty() { std::sync::Arc::default() } else { text.into() }
 }
+
+/// As [`shared`], for lists.
+fn shared_list<T: Clone>(items: &[T]) -> std::sync::Arc<[T]> {
+    if items.is_empty() { std::sync::Arc::default() } else { items.into() }
+}

@@ -115,6 +115,8 @@ pub(crate) fn config(timings: Timings, compaction: Compaction) -> Result<Config,
         election_timeout_min: millis(timings.election) * 2 / 5,
         election_timeout_max: millis(timings.election) * 3 / 5,
         install_snapshot_timeout: 10_000,
+        // A full batch needs only one request to each member.
+        max_payload_entries: crate::proposer::MAX_BATCH as u64,
         // See `snapshot_due`.
         snapshot_policy: SnapshotPolicy::Never,
         replication_lag_threshold: 1_000_000,

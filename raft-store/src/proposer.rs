@@ -30,16 +30,20 @@ use crate::types::{NodeAddress, Proposal};
 use crate::wire::{Proposed, Request, Response};
 
 /// Limits the commands in a batch.
-const MAX_BATCH: usize = 1024;
+pub(crate) const MAX_BATCH: usize = 1024;
 /// The approximate size of a batch, in bytes. Far below the limit of a frame, so that an inexact estimate
 /// does no harm.
 const BATCH_BYTES: u64 = 2 * 1024 * 1024;
 /// Limits the batches in flight. Further commands wait and form larger batches.
 const MAX_IN_FLIGHT: usize = 8;
-/// The minimum time between two batches while one is in flight, unless a batch is full. Near the leader, a
+/// The minimum time between two batches while one is in flight, unless a batch is large. Near the leader, a
 /// few large batches are cheaper than many small ones. Far from the leader, no batch waits for the answer to
 /// another one.
-const PACE: Duration = Duration::from_millis(1);
+const PACE: Duration = Duration::from_millis(5);
+/// A batch with this many commands gains little by waiting for more.
+const LARGE_BATCH: usize = 256;
+/// How often a batch lets other tasks run before it is sent, if they keep adding commands.
+const GATHER_ROUNDS: usize = 8;
 
 /// Limits the commands that wait for a batch. Callers beyond that limit wait.
 const PENDING: usize = 8192;
@@ -165,9 +169,8 @@ async fn append(raft: &Node, clock: &dyn Clock, commands: Vec<Allowed>, deadline
     }
     // The clock may go back. The state machine makes sure that replicated time does not.
     let at = clock.now();
-    let proposals = commands.into_iter().map(|(command, by)| {
-        Proposal::new(Entry { at, command: Arc::unwrap_or_clone(command), by: by.into() })
-    });
+    let proposals =
+        commands.into_iter().map(|(command, by)| Proposal::new(Entry { at, command, by: by.into() }));
     let (mut answers, since) = (Vec::with_capacity(count), Instant::now());
     if let Ok(mut results) = raft.client_write_many(proposals).await {
         if planted::is(Bug::AnswerBeforeQuorum)
@@ -221,14 +224,13 @@ impl Proposer {
     pub(crate) async fn run(self, mut pending: mpsc::Receiver<Pending>, shutdown: CancellationToken) {
         let (mut in_flight, mut last) = (JoinSet::new(), Instant::now());
         let mut idle: Vec<(u64, Connection)> = Vec::new();
+        let mut batch = Vec::new();
         loop {
-            let mut batch = Vec::new();
-            let paced = !in_flight.is_empty() && pending.len() < MAX_BATCH;
+            let (paced, room) = (!in_flight.is_empty() && batch.len() < LARGE_BATCH, MAX_BATCH - batch.len());
             let due = async {
                 if paced {
                     tokio::time::sleep_until(last + PACE).await;
                 }
-                pending.recv_many(&mut batch, MAX_BATCH).await
             };
             tokio::select! {
                 biased;
@@ -238,14 +240,17 @@ impl Proposer {
                     idle.extend(done.ok().flatten());
                     continue;
                 }
-                taken = due, if in_flight.len() < MAX_IN_FLIGHT => {
+                () = due, if !batch.is_empty() && in_flight.len() < MAX_IN_FLIGHT => {}
+                taken = pending.recv_many(&mut batch, room), if room > 0 => {
                     if taken == 0 {
                         return;
                     }
+                    continue;
                 }
             }
+            gather(&mut pending, &mut batch).await;
             last = Instant::now();
-            for part in split(batch) {
+            for part in split(std::mem::take(&mut batch)) {
                 let route = Route {
                     clock: self.clock.clone(),
                     caller: self.caller.clone(),
@@ -256,6 +261,19 @@ impl Proposer {
                 };
                 in_flight.spawn(route.carry(self.raft.clone(), part));
             }
+        }
+    }
+}
+
+/// Adds the commands of tasks that are ready to run. The answers to one batch wake many callers at once. Without
+/// this, the first of them would get a batch of its own, and all others would wait for that.
+async fn gather<T>(pending: &mut mpsc::Receiver<T>, batch: &mut Vec<T>) {
+    for _ in 0..GATHER_ROUNDS {
+        tokio::task::yield_now().await;
+        let before = batch.len();
+        batch.extend(std::iter::from_fn(|| pending.try_recv().ok()).take(MAX_BATCH - before));
+        if batch.len() == before || batch.len() >= LARGE_BATCH {
+            return;
         }
     }
 }
@@ -400,5 +418,29 @@ impl Committed {
             Reply::Refused(refusal) => Err(refusal),
             reply => Ok(reply),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn batch_gathers_the_commands_of_ready_tasks() {
+        let ((sender, mut pending), mut batch) = (mpsc::channel(PENDING), vec![0]);
+        let mut callers = JoinSet::new();
+        for (number, sender) in (1..100).zip(std::iter::repeat(sender)) {
+            callers.spawn(async move { sender.send(number).await });
+        }
+        gather(&mut pending, &mut batch).await;
+        assert_eq!(batch, (0..100).collect::<Vec<_>>());
+    }
+
+    #[tokio::test]
+    async fn full_batch_leaves_further_commands_pending() {
+        let ((sender, mut pending), mut batch) = (mpsc::channel(PENDING), vec![0]);
+        assert!((1..=MAX_BATCH).all(|number| sender.try_send(number).is_ok()));
+        gather(&mut pending, &mut batch).await;
+        assert_eq!((batch.len(), pending.try_recv()), (MAX_BATCH, Ok(MAX_BATCH)));
     }
 }

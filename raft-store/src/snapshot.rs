@@ -4,7 +4,7 @@
 //! `[magic 8][header record][records ...][end record]`. A record is `[length u32][crc32 of body u32][body]`,
 //! little endian. The end record holds the number of records and the crc32 of everything before it.
 
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 const MAGIC: &[u8; 8] = b"TROUPES1";
 const MAX_RECORD: usize = codec::MAX_BYTES;
+/// Files are read and written in pieces of about this size.
+const BUFFER_BYTES: usize = 1024 * 1024;
 /// An upper limit for the magic and the header record together.
 const HEAD_BYTES: u64 = 1024 * 1024;
 
@@ -193,23 +195,23 @@ pub(crate) fn write(
     state: &ClusterState,
 ) -> Result<(), SnapshotError> {
     let mut writer = Writer {
-        out: BufWriter::with_capacity(1024 * 1024, Cursor::new(Arc::clone(into))),
+        out: Cursor::new(Arc::clone(into)),
+        buffer: MAGIC.to_vec(),
         crc: crc32fast::Hasher::new(),
         records: 0,
         path,
     };
-    writer.bytes(MAGIC)?;
     writer.record(&Header { meta: meta.clone(), state_hash: state.hash() })?;
     Lying::each(state, |record| writer.record(record))?;
+    writer.flush()?;
     let end = End { records: writer.records, crc: writer.crc.clone().finalize() };
     writer.record(&end)?;
-    let failed = |source| SnapshotError::Io { action: "write", path: path.to_owned(), source };
-    writer.out.flush().map_err(failed)
+    writer.flush()
 }
 
 /// Reads a whole snapshot and checks every byte. Blocking.
 pub(crate) fn read(file: &Arc<dyn DiskFile>, path: &Path) -> Result<Content, SnapshotError> {
-    let input = BufReader::with_capacity(1024 * 1024, Cursor::new(Arc::clone(file)));
+    let input = BufReader::with_capacity(BUFFER_BYTES, Cursor::new(Arc::clone(file)));
     let mut reader = Reader::new(input, path);
     let header = reader.head()?;
     let mut state = ClusterState::default();
@@ -235,16 +237,20 @@ pub(crate) fn read(file: &Arc<dyn DiskFile>, path: &Path) -> Result<Content, Sna
 
 struct Writer<'a, W> {
     out: W,
+    /// Records that are not written yet, and not in `crc`. Checksums are much faster on large pieces.
+    buffer: Vec<u8>,
     crc: crc32fast::Hasher,
     records: u64,
     path: &'a Path,
 }
 
 impl<W: Write> Writer<'_, W> {
-    fn bytes(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
-        self.crc.update(bytes);
+    fn flush(&mut self) -> Result<(), SnapshotError> {
+        self.crc.update(&self.buffer);
         let failed = |source| SnapshotError::Io { action: "write", path: self.path.to_owned(), source };
-        self.out.write_all(bytes).map_err(failed)
+        self.out.write_all(&self.buffer).map_err(failed)?;
+        self.buffer.clear();
+        Ok(())
     }
 
     fn record(&mut self, record: &impl Serialize) -> Result<(), SnapshotError> {
@@ -253,12 +259,14 @@ impl<W: Write> Writer<'_, W> {
             path: self.path.to_owned(),
             source: e.into(),
         };
-        let body = codec::encode(record).map_err(failed)?;
-        self.bytes(&(body.len() as u32).to_le_bytes())?;
-        self.bytes(&crc32fast::hash(&body).to_le_bytes())?;
-        self.bytes(&body)?;
+        let start = self.buffer.len();
+        self.buffer.extend_from_slice(&[0; 8]);
+        codec::encode_into(record, &mut self.buffer).map_err(failed)?;
+        let (head, body) = self.buffer[start..].split_at_mut(8);
+        head[..4].copy_from_slice(&(body.len() as u32).to_le_bytes());
+        head[4..].copy_from_slice(&crc32fast::hash(body).to_le_bytes());
         self.records += 1;
-        Ok(())
+        if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
 }
 

@@ -27,7 +27,7 @@ impl Proposal {
 
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} at {}", std::mem::discriminant(&self.0.command), self.0.at.0)
+        write!(f, "{:?} at {}", std::mem::discriminant(&*self.0.command), self.0.at.0)
     }
 }
 

@@ -31,7 +31,7 @@ fn kind(payload: &EntryPayload<raft_store::Proposal, u64, raft_store::NodeAddres
     match payload {
         EntryPayload::Blank => "leads",
         EntryPayload::Membership(_) => "members",
-        EntryPayload::Normal(proposal) => match &proposal.entry().command {
+        EntryPayload::Normal(proposal) => match &*proposal.entry().command {
             Command::InitCluster { .. } => "cluster",
             Command::RegisterNode(_) => "node",
             Command::PutRepo { .. } => "repo",

@@ -110,11 +110,12 @@ impl ClusterState {
         if !self.keeps_copies() {
             return;
         }
-        if self.copies.update(&blob.digest, |copies| copies.uses += 1).is_none() {
+        if self.copies.contains(&blob.digest) {
+            self.share_blob(blob);
+            self.add_copy(&blob.digest, Place::Node(node));
+        } else {
             let places = if self.removed.contains(&node) { [].into() } else { [Place::Node(node)].into() };
             self.copies.insert(blob.digest, Copies { size: blob.size, places, uses: 1 });
-        } else {
-            self.add_copy(&blob.digest, Place::Node(node));
         }
     }
 
@@ -136,10 +137,10 @@ impl ClusterState {
     /// Records a copy, if the blob is in use and the place was not removed.
     pub(super) fn add_copy(&mut self, digest: &Digest, place: Place) {
         let was_removed = matches!(place, Place::Node(node) if self.removed.contains(&node));
-        if !was_removed && let Err(at) = self.places(digest).binary_search(&place) {
-            let mut places = self.places(digest).to_vec();
-            places.insert(at, place);
-            self.copies.update(digest, |copies| copies.places = places.into());
+        let known = self.places(digest);
+        if !was_removed && let Err(at) = known.binary_search(&place) {
+            let places = known[..at].iter().chain([&place]).chain(&known[at..]).copied().collect();
+            self.copies.update(digest, |copies| copies.places = places);
         }
     }
 

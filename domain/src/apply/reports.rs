@@ -3,7 +3,7 @@
 use super::{Answer, Applying, clipped, invalid, not_found, wrong_state};
 use crate::{
     Annotation, AttemptId, AttemptReport, Fence, JobChange, JobState, NodeId, Outcome, Progress, Refusal,
-    Reply, StepResult, limits, planted,
+    Reply, StepResult, limits, planted, shared_list,
 };
 
 impl Applying<'_> {
@@ -67,9 +67,9 @@ impl Applying<'_> {
                 }
                 self.state.attempts.update(&report.attempt, |attempt| {
                     attempt.steps = steps.as_slice().into();
-                    attempt.artifacts = artifacts.as_slice().into();
+                    attempt.artifacts = shared_list(artifacts);
                     attempt.log_bytes = *log_bytes;
-                    attempt.annotations = annotations.as_slice().into();
+                    attempt.annotations = shared_list(annotations);
                 });
                 if *outcome == Outcome::Lost {
                     self.lose_attempt(id, reason);

@@ -7,7 +7,7 @@ use super::{Answer, Applying, clipped, invalid};
 use crate::{
     Changed, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition, JobId, JobState, KeyTarget, Labels,
     NewJob, NewRun, Refusal, Reply, RepoId, Run, RunChange, RunId, RunKind, SpecBytes, TokenId, limits,
-    shared,
+    shared, shared_list,
 };
 
 /// Where a run comes from.
@@ -168,7 +168,7 @@ pub(crate) fn record_of(new: &NewJob, extra: Option<&Labels>) -> Job {
         requirements: new.requirements.clone(),
         image: new.image.clone(),
         resources: new.resources,
-        needs: if new.needs.is_empty() { Arc::default() } else { new.needs.as_slice().into() },
+        needs: shared_list(&new.needs),
     };
     let before = new.needs.len() as u16 + u16::from(new.group.is_some());
     Job { state: JobState::Waiting(before), ..Job::new(kind) }

@@ -26,11 +26,13 @@ pub(super) struct Chooser<'a> {
     placed: Vec<(RunId, usize)>,
     /// How many jobs each node has of the runs that asked for `spread` so far.
     beside: BTreeMap<RunId, BTreeMap<usize, usize>>,
+    /// `having[n]` are the nodes in question that have at least n of a job's contents. Reused for each job.
+    having: [NodeSet; 4],
 }
 
 impl<'a> Chooser<'a> {
     pub(super) fn new(state: &'a ClusterState, warmth: &'a mut Warmth) -> Self {
-        Self { state, warmth, placed: Vec::new(), beside: BTreeMap::new() }
+        Self { state, warmth, placed: Vec::new(), beside: BTreeMap::new(), having: Default::default() }
     }
 
     pub(super) fn note_placement(&mut self, run: RunId, at: usize) {
@@ -49,13 +51,15 @@ impl<'a> Chooser<'a> {
         nodes: &Nodes,
     ) -> Option<(usize, &'a Job)> {
         shape.fitting.first_common(&nodes.offered)?;
-        let (job, mut among) = (self.state.jobs.get(&id)?, shape.fitting.and(&nodes.offered));
+        let (job, mut among) = (self.state.jobs.get(&id)?, std::mem::take(&mut self.having[0]));
+        among.clear();
+        among.add_common(&shape.fitting, &nodes.offered);
         if job.losses + job.failures > 0 {
             keep_lowest(&mut among, &nodes.position(job.node).map(|at| (at, 1)).into_iter().collect());
         }
         for preferred in &shape.preferred {
             if among.first_common(preferred).is_some() {
-                among = among.and(preferred);
+                among.keep_common(preferred);
             }
         }
         if job.spread {
@@ -63,7 +67,8 @@ impl<'a> Chooser<'a> {
         }
         let contents =
             [job.image.0.clone().map(Content::Image), repo.map(Content::Sources), repo.map(Content::Caches)];
-        Some((self.by_load(among, contents.iter().flatten(), nodes)?, job))
+        self.having[0] = among;
+        Some((self.by_load(contents.iter().flatten(), nodes)?, job))
     }
 
     fn jobs_of_run(&mut self, run: RunId, nodes: &Nodes) -> &BTreeMap<usize, usize> {
@@ -81,19 +86,14 @@ impl<'a> Chooser<'a> {
         })
     }
 
-    fn by_load<'c>(
-        &mut self,
-        among: NodeSet,
-        contents: impl Iterator<Item = &'c Content>,
-        nodes: &Nodes,
-    ) -> Option<usize> {
-        // `having[n]` are the nodes with at least n of the contents.
-        let mut having = [among, NodeSet::default(), NodeSet::default(), NodeSet::default()];
+    fn by_load<'c>(&mut self, contents: impl Iterator<Item = &'c Content>, nodes: &Nodes) -> Option<usize> {
+        let having = &mut self.having;
+        having[1..].iter_mut().for_each(NodeSet::clear);
         for content in contents {
             let Some(holders) = self.warmth.holders(content, nodes) else { continue };
             for n in (1..having.len()).rev() {
-                let more = having[n - 1].and(holders);
-                having[n].add(&more);
+                let (fewer, more) = having.split_at_mut(n);
+                more[0].add_common(&fewer[n - 1], holders);
             }
         }
         let (mut level, mut best) = nodes.first_of(&having[0], usize::MAX)?;

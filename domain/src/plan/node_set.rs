@@ -23,13 +23,20 @@ impl NodeSet {
         self.0.iter().all(|word| *word == 0)
     }
 
-    pub(super) fn and(&self, other: &Self) -> Self {
-        Self(self.0.iter().zip(&other.0).map(|(a, b)| a & b).collect())
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
     }
 
-    pub(super) fn add(&mut self, other: &Self) {
-        self.0.resize(self.0.len().max(other.0.len()), 0);
-        self.0.iter_mut().zip(&other.0).for_each(|(a, b)| *a |= b);
+    pub(super) fn keep_common(&mut self, other: &Self) {
+        self.0.truncate(other.0.len());
+        self.0.iter_mut().zip(&other.0).for_each(|(a, b)| *a &= b);
+    }
+
+    /// Adds the nodes that both other sets contain.
+    pub(super) fn add_common(&mut self, one: &Self, other: &Self) {
+        let common = one.0.iter().zip(&other.0).map(|(a, b)| a & b);
+        self.0.resize(self.0.len().max(common.len()), 0);
+        self.0.iter_mut().zip(common).for_each(|(a, b)| *a |= b);
     }
 
     /// The lowest position that both sets contain.

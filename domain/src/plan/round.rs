@@ -235,8 +235,9 @@ impl<'a> Round<'a> {
         if !self.may_reserve() {
             return None;
         }
-        let usable = self.shapes.current(job.shape, self.nodes).suitable.and(&self.nodes.offered);
-        usable.iter().filter(|at| !self.reserved.contains(*at)).min_by_key(|at| self.nodes.load(*at))
+        let suitable = self.shapes.current(job.shape, self.nodes).suitable.iter();
+        let usable = suitable.filter(|at| self.nodes.offered.contains(*at) && !self.reserved.contains(*at));
+        usable.min_by_key(|at| self.nodes.load(*at))
     }
 
     fn place(&mut self, job: &Waiting, (at, record): (usize, &Job)) {
