@@ -7,7 +7,7 @@
 # bytes. Each client waits until a majority has synced its job before it sends the next. For cycles there are as
 # many workers as clients, each holds one job at a time, and the clock stops when the last job is finished.
 #
-# RabbitMQ's speed depends on how its clients connect, so it is measured in two ways, and the faster one counts.
+# RabbitMQ's speed depends on how its clients connect, so it is measured in three ways, and the fastest one counts.
 # Like Troupe's clients, they connect to the leader.
 #
 # Environment: as for bench-peers.sh, and
@@ -48,9 +48,10 @@ record() {
 
 # Arguments: WHAT PEER CLIENTS
 record_rabbit() {
-    local stage=("$PEERS" "$2" --nodes "127.0.0.1:$(at 40 1)" --clients "$3" --seconds "$LENGTH" --share-channels)
-    record "$1" "rabbitmq, 1 channel" "${stage[@]}" --connections 1
-    record "$1" "rabbitmq, 8 channels" "${stage[@]}" --connections 8
+    local stage=("$PEERS" "$2" --nodes "127.0.0.1:$(at 40 1)" --clients "$3" --seconds "$LENGTH")
+    record "$1" "rabbitmq, 1 channel" "${stage[@]}" --connections 1 --share-channels
+    record "$1" "rabbitmq, 8 channels" "${stage[@]}" --connections 8 --share-channels
+    record "$1" "rabbitmq, a channel per client" "${stage[@]}" --connections 8
 }
 
 # Each stage begins with an empty queue. Troupe keeps the records of jobs, so it gets a new cluster.
@@ -64,7 +65,7 @@ measure() {
 }
 
 show() {
-    printf '\n| what | clients | system | per second, mean | each round | over the faster rabbitmq |\n|---|---|---|---|---|---|\n'
+    printf '\n| what | clients | system | per second, mean | each round | over the fastest rabbitmq |\n|---|---|---|---|---|---|\n'
     jq -sr 'group_by([.what != "enqueue", .clients])[]
         | group_by(.name) | map(.[0] + {mean: (map(.rate) | add / length), all: map(.rate | round | tostring)})
         | (map(select(.name != "troupe") | .mean) | max) as $best | .[]
