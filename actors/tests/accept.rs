@@ -47,7 +47,7 @@ async fn attempt_starts_only_if_it_can_have_its_devices() {
     for (kind, from_fork, outcome, reason) in [
         ("null", false, Outcome::Succeeded, ""),
         ("null", true, Outcome::Failed, "node.devices.null.forks is false"),
-        ("removed", false, Outcome::Lost, "no longer in this node's node.devices.removed"),
+        ("removed", false, Outcome::Lost, "node.devices.removed no longer lists it"),
     ] {
         let steps = spec(vec![run("echo > ran")]);
         let mut rig = Rig::new(Kind::Processes, 44, &steps).unwrap();

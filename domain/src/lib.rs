@@ -64,7 +64,7 @@ pub use ids::{
     AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, RepoId,
     RepoName, RunId, Timestamp, TokenId,
 };
-pub use leases::{Correction, Heartbeat, LeaseTable, NotRenewed, Unheld};
+pub use leases::{Absence, Absences, Correction, Heartbeat, LeaseTable, NotRenewed, Unheld};
 pub use member::{Admission, JoinToken, JoinUse, RemovedNode};
 pub use notification::{LatestResult, Notification, NotificationId, Rule, RuleRecord, Series, Target};
 pub use plan::{Plan, Planner};

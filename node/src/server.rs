@@ -211,6 +211,7 @@ impl Server {
             queue: config.queue.clone(),
             storage,
             actors: actors.board().clone(),
+            gateway: actors.gateway().clone(),
             runners: actors.runners().clone(),
             identity: identity.clone(),
             vault,

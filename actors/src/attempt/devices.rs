@@ -19,7 +19,7 @@ pub struct DeviceKind {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DeviceError {
-    #[error("cannot use the device {id:?}: it is no longer in this node's node.devices.{kind}")]
+    #[error("cannot use the device {id:?}: node.devices.{kind} no longer lists it")]
     Removed { kind: Arc<str>, id: Arc<str> },
     #[error(
         "cannot give {kind} devices to a run for a fork: node.devices.{kind}.forks is false on this node"

@@ -1,6 +1,6 @@
 //! The messages between nodes and their encoding. Every request has one reply, which may be a refusal.
 
-use domain::{AttemptId, BootId, DeliveryId, Fence, Holding, NodeId};
+use domain::{Absences, AttemptId, BootId, DeliveryId, Fence, Holding, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of an encoded request or reply in bytes. Anything larger uses the bulk link.
@@ -33,6 +33,8 @@ pub enum Request {
         /// The secret that the receiver must include in its own requests to the sender.
         ticket: u128,
     },
+    /// To the leader: which nodes get no jobs now? Release 0.1 refuses this as malformed.
+    Absences,
 }
 
 impl Request {
@@ -45,7 +47,8 @@ impl Request {
             | Self::StartAttempt { .. }
             | Self::CancelAttempt { .. }
             | Self::StartExpansion { .. }
-            | Self::Introduce { .. } => None,
+            | Self::Introduce { .. }
+            | Self::Absences => None,
         }
     }
 }
@@ -71,6 +74,7 @@ pub enum Answer {
         /// The leader's clock: microseconds since its queue of this term started.
         clock_micros: u64,
     },
+    Absences(Absences),
 }
 
 /// Why a request was refused. Append-only.

@@ -127,6 +127,12 @@ impl Desk {
         })
     }
 
+    /// Answers which nodes get no jobs now, and why.
+    pub(crate) fn absences(&self, replica: &SharedReplica) -> Outcome {
+        let (leases, state) = (self.present().ok_or(Rejection::NotLeader)?, replica.state());
+        Ok(Answer::Absences(leases.with(|table, now| table.absences(&state, now))))
+    }
+
     /// Nodes with a valid lease, as this leader sees it. Empty when this node does not lead.
     #[must_use]
     pub fn live(&self) -> BTreeSet<NodeId> {

@@ -10,6 +10,7 @@
 //! Must not depend on replicated time, which can jump. Every time here is a reading of the leader's monotonic
 //! clock, counted from the start of its first confirmation.
 
+mod absence;
 mod holdings;
 mod rest;
 
@@ -17,10 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use absence::{Absence, Absences};
 pub use holdings::{Correction, Heartbeat, Unheld};
 use rest::Rest;
 
-use crate::{BootId, ClusterState, Effect, EndReservation, NodeId, Outcome, Plan};
+use crate::{BootId, ClusterState, Effect, EndReservation, Node, NodeId, Outcome, Plan};
 
 /// A node is silent when its last heartbeat is older than this fraction of a lease. That is several heartbeat
 /// intervals, and long before the lease ends.
@@ -147,19 +149,35 @@ impl LeaseTable {
     /// offer all its slots, a job would only wait until its placement is taken back or lost. Cost: O(nodes).
     #[must_use]
     pub fn candidates(&self, state: &ClusterState, now: Duration) -> BTreeSet<NodeId> {
-        let silent = self.silent();
         // Every plan needs this. Both maps are sorted by id, which saves a search for each node.
         let mut nodes = state.nodes.iter().peekable();
         let candidates = self.valid(now).filter_map(|heartbeat| {
             while nodes.next_if(|(id, _)| **id < heartbeat.node).is_some() {}
             let (id, node) = nodes.next_if(|(id, _)| **id == heartbeat.node)?;
-            let is_candidate = node.boot == heartbeat.boot
-                && now < heartbeat.heard + silent
-                && usize::from(heartbeat.slots) + heartbeat.holdings.len() >= node.capacity.slots.into()
-                && self.rests.get(id).is_none_or(|rest| rest.until <= now);
-            is_candidate.then_some(*id)
+            self.absence(node, heartbeat, now).is_none().then_some(*id)
         });
         candidates.collect()
+    }
+
+    /// Why each other node is no candidate. Leaves out lost nodes.
+    #[must_use]
+    pub fn absences(&self, state: &ClusterState, now: Duration) -> Absences {
+        let heartbeats: BTreeMap<_, _> = self.valid(now).map(|it| (it.node, it)).collect();
+        let absences = state.nodes.iter().filter(|(_, node)| !node.lost).filter_map(|(id, node)| {
+            let Some(heartbeat) = heartbeats.get(id) else { return Some((*id, Absence::Silent)) };
+            Some((*id, self.absence(node, heartbeat, now)?))
+        });
+        absences.collect()
+    }
+
+    fn absence(&self, node: &Node, heartbeat: &Heartbeat, now: Duration) -> Option<Absence> {
+        if node.boot != heartbeat.boot || now >= heartbeat.heard + self.silent() {
+            Some(Absence::Silent)
+        } else if usize::from(heartbeat.slots) + heartbeat.holdings.len() < node.capacity.slots.into() {
+            Some(Absence::NoOffer)
+        } else {
+            self.rests.get(&heartbeat.node).filter(|rest| rest.until > now).map(|_| Absence::Resting)
+        }
     }
 
     fn silent(&self) -> Duration {

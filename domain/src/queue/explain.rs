@@ -1,17 +1,19 @@
-//! Explains why queued jobs wait. Works on every node, from the state alone. Only the leader knows the leases, so
-//! each node that is not lost counts as live.
+//! Explains why queued jobs wait. Works on every node.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use super::{Amount, Host, Mismatch, Reason, Shortage, Standing, Turn};
 use crate::apply::record_of;
-use crate::{ClusterState, Job, JobId, JobState, NewJob, NodeId, RepoId, RunId, Timestamp};
+use crate::{
+    Absence, Absences, ClusterState, Job, JobId, JobState, NewJob, NodeId, RepoId, RunId, Timestamp,
+};
 
 /// Looks at all nodes once, for any number of jobs.
 pub struct Waits<'a> {
     state: &'a ClusterState,
     now: Timestamp,
+    absences: Absences,
     nodes: OnceLock<Vec<Room>>,
 }
 
@@ -19,6 +21,7 @@ struct Room {
     id: NodeId,
     host: Host,
     free: Amount,
+    absence: Option<Absence>,
     /// The job that has reserved room here, and what it leaves to others.
     reserved: Option<(JobId, Amount)>,
 }
@@ -45,13 +48,20 @@ impl Room {
         (self.host.mismatch(job, wanted))
             .or_else(|| self.free.shortage(wanted).map(Mismatch::Full))
             .or(is_reserved.then_some(Mismatch::Reserved))
+            .or(self.absence.map(Mismatch::Unavailable))
     }
 }
 
 impl<'a> Waits<'a> {
+    /// Uses only the state, so each node that is not lost counts as available.
     #[must_use]
     pub fn new(state: &'a ClusterState, now: Timestamp) -> Self {
-        Self { state, now: now.max(state.now), nodes: OnceLock::new() }
+        Self::with_absences(state, now, Absences::new())
+    }
+
+    #[must_use]
+    pub fn with_absences(state: &'a ClusterState, now: Timestamp, absences: Absences) -> Self {
+        Self { state, now: now.max(state.now), absences, nodes: OnceLock::new() }
     }
 
     /// None if the job is not queued, or if nothing keeps it from starting. Cost: O(nodes).
@@ -103,6 +113,10 @@ impl<'a> Waits<'a> {
         let closest = (self.rooms().iter())
             .try_fold(Mismatch::Lost, |closest, room| Some(closest.max(room.mismatch(id, job, &wanted)?)));
         let Some(closest) = closest else { return self.limit(id, job, repo) };
+        let limit_or_reservation = || {
+            let node = self.state.reservations.get(&id).and_then(|node| self.state.nodes.get(node));
+            self.limit(id, job, repo).or(node.map(|node| Reason::Reserved { node: node.name.clone() }))
+        };
         Some(match closest {
             Mismatch::Lost => Reason::NoNode,
             Mismatch::Label(_) => Reason::NoLabels { wanted: job.labels.clone() },
@@ -113,11 +127,8 @@ impl<'a> Waits<'a> {
             }
             Mismatch::TooSmall(other) => Reason::Lacking { what: other.to_string() },
             Mismatch::Draining => Reason::Draining,
-            Mismatch::Full(_) | Mismatch::Reserved => {
-                let node = self.state.reservations.get(&id).and_then(|node| self.state.nodes.get(node));
-                let reserved = node.map(|node| Reason::Reserved { node: node.name.clone() });
-                self.limit(id, job, repo).or(reserved).unwrap_or(Reason::Full)
-            }
+            Mismatch::Full(_) | Mismatch::Reserved => limit_or_reservation().unwrap_or(Reason::Full),
+            Mismatch::Unavailable(_) => limit_or_reservation().unwrap_or(Reason::Unavailable),
         })
     }
 
@@ -135,7 +146,8 @@ impl<'a> Waits<'a> {
                 let host = Host::of(state, *id, node);
                 let free = host.total.minus(state.tally.used(*id));
                 let left = |job: &&JobId| Some((**job, free.minus(&Amount::of(state.jobs.get(job)?))));
-                Room { id: *id, reserved: reserved.get(id).and_then(left), host, free }
+                let absence = self.absences.get(id).copied();
+                Room { id: *id, reserved: reserved.get(id).and_then(left), host, free, absence }
             });
             rooms.collect()
         })

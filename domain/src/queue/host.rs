@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::requirements::{check_count, check_devices, check_word};
 use super::{Amount, Expression, Shortage};
 use crate::limits::{MAX_CONTENTS, MAX_NAME_BYTES, MAX_TRAITS};
-use crate::{ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, RepoId};
+use crate::{Absence, ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, RepoId};
 
 /// The pool of nodes that name none.
 pub const DEFAULT_POOL: &str = "default";
@@ -90,6 +90,7 @@ pub enum Mismatch<'a> {
     Draining,
     Full(Shortage<'a>),
     Reserved,
+    Unavailable(Absence),
 }
 
 impl Mismatch<'_> {
@@ -105,6 +106,7 @@ impl Mismatch<'_> {
             Self::Draining => "draining",
             Self::Full(_) => "full",
             Self::Reserved => "reserved",
+            Self::Unavailable(_) => "unavailable",
         }
     }
 }
@@ -120,6 +122,7 @@ impl fmt::Display for Mismatch<'_> {
             Self::Draining => f.write_str("it drains"),
             Self::Full(shortage) => write!(f, "it is full: not enough free {shortage}"),
             Self::Reserved => f.write_str("its free room is reserved for another job"),
+            Self::Unavailable(why) => why.fmt(f),
         }
     }
 }

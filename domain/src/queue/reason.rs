@@ -27,6 +27,8 @@ pub enum Reason {
     Reserved { node: NodeName },
     /// All suitable nodes are full.
     Full,
+    /// The leader gives no jobs to the nodes that have room.
+    Unavailable,
 }
 
 impl Reason {
@@ -43,6 +45,7 @@ impl Reason {
             Self::Limit { .. } => "limit",
             Self::Reserved { .. } => "reserved",
             Self::Full => "full",
+            Self::Unavailable => "unavailable",
         }
     }
 }
@@ -70,6 +73,7 @@ impl fmt::Display for Reason {
                 write!(f, "it has reserved room on {node}, and waits for jobs there to end")
             }
             Self::Full => f.write_str("all nodes that could take it are full"),
+            Self::Unavailable => f.write_str("all nodes that have room for it are unavailable"),
         }
     }
 }

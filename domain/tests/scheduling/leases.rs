@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{
-    AttemptId, BootId, Command, Correction, Effect, Fence, Heartbeat, Holding, LeaseTable, NewJob, NodeFacts,
-    NodeId, NotRenewed, Outcome, RunId, Unheld,
+    Absence, AttemptId, BootId, Command, Correction, Effect, Fence, Heartbeat, Holding, LeaseTable, NewJob,
+    NodeFacts, NodeId, NotRenewed, Outcome, RunId, Unheld,
 };
 
 use crate::support::{Cluster, NODE, job, node_facts, run, submit};
@@ -66,17 +66,19 @@ fn node_without_a_heartbeat_has_a_lease_and_is_not_live() {
 #[test]
 fn candidates_have_a_recent_heartbeat_of_their_present_boot_and_offer_all_slots() {
     let (cluster, _, holding) = placed();
-    let is_candidate = |heartbeat| {
+    let absence = |heartbeat| {
         let mut table = LeaseTable::new(LEASE);
         table.renew(heartbeat).unwrap();
-        !table.candidates(&cluster.state, at(6)).is_empty()
+        let absence = table.absences(&cluster.state, at(6)).remove(&NODE);
+        assert_eq!(table.candidates(&cluster.state, at(6)).is_empty(), absence.is_some());
+        absence
     };
-    assert!(is_candidate(heartbeat(1)));
-    assert!(is_candidate(Heartbeat { slots: 98, holdings: vec![holding], ..heartbeat(1) }));
-    assert!(!is_candidate(heartbeat(0)), "silent");
-    assert!(!is_candidate(Heartbeat { slots: 0, ..heartbeat(6) }), "the node has no usable lease");
-    assert!(!is_candidate(Heartbeat { node: NodeId(9), ..heartbeat(6) }), "unknown");
-    assert!(!is_candidate(Heartbeat { boot: BootId(0), ..heartbeat(6) }), "an earlier boot");
+    assert_eq!(absence(heartbeat(1)), None);
+    assert_eq!(absence(Heartbeat { slots: 98, holdings: vec![holding], ..heartbeat(1) }), None);
+    assert_eq!(absence(heartbeat(0)), Some(Absence::Silent));
+    assert_eq!(absence(Heartbeat { slots: 0, ..heartbeat(6) }), Some(Absence::NoOffer));
+    assert_eq!(absence(Heartbeat { node: NodeId(9), ..heartbeat(6) }), Some(Absence::Silent));
+    assert_eq!(absence(Heartbeat { boot: BootId(0), ..heartbeat(6) }), Some(Absence::Silent));
 }
 
 #[test]
@@ -91,6 +93,7 @@ fn rest_of_a_node_doubles_until_an_attempt_goes_well() {
         );
         assert_eq!(table.rest(NODE, at(now)), at(seconds), "losses at the same time count once");
         assert!(table.candidates(&state, at(now)).is_empty());
+        assert_eq!(table.absences(&state, at(now))[&NODE], Absence::Resting);
         now += seconds;
     }
     let now = (0..40).fold(at(now), |now, _| now + table.rest(NODE, now));

@@ -81,5 +81,6 @@ pub(super) fn actors(api: &Api) -> Answer {
 
 pub(super) fn cluster(api: &Api) -> Answer {
     let now = api.store.view().current();
-    json(StatusCode::OK, &ClusterView::of((now.index, &now.state), &api.store.status()))
+    let (status, is_led) = (api.store.status(), api.store.live_leader().is_some());
+    json(StatusCode::OK, &ClusterView::of((now.index, &now.state), &status, is_led))
 }

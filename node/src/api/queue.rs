@@ -1,7 +1,12 @@
 //! Shows the queue, and explains why jobs wait or would wait. Changes nothing.
 
-use domain::{ClusterState, JobId, NewJob, Release, RepoId, RepoName, Waits};
+use std::sync::Arc;
+use std::time::Duration;
+
+use actors::gateway;
+use domain::{Absences, ClusterState, JobId, NewJob, Release, RepoId, RepoName, Waits};
 use raft_store::ProposeError;
+use tokio::sync::Semaphore;
 use warp::http::StatusCode;
 
 use super::dto::{PlanView, QueueView, WhyView};
@@ -11,9 +16,36 @@ use super::request::{self, Request};
 use super::routes::Api;
 use super::{Answer, json, new_run, now, scan};
 
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Few questions go to the leader at once, because heartbeats count towards the same limit of the gateway.
+static QUESTIONS: Semaphore = Semaphore::const_new(8);
+
+impl Api {
+    /// Asks the leader which nodes get no jobs now. Empty without an answer: the state explains most waits.
+    pub(crate) async fn absences(&self) -> Absences {
+        let Some(leader) = self.store.live_leader() else { return Absences::new() };
+        let call = async {
+            let _permit = QUESTIONS.acquire().await;
+            self.gateway.call(leader, gateway::Request::Absences).await
+        };
+        match tokio::time::timeout(LEADER_TIMEOUT, call).await {
+            Ok(Ok(gateway::Answer::Absences(absences))) => absences,
+            _ => Absences::new(),
+        }
+    }
+
+    /// None if the job does not exist.
+    pub(crate) async fn why(&self, state: &Arc<ClusterState>, id: JobId) -> Result<Option<WhyView>, Problem> {
+        let absences = if state.turn_of(id).is_some() { self.absences().await } else { Absences::new() };
+        scan(state, move |state| WhyView::of(state, &Waits::with_absences(state, now(), absences), id)).await
+    }
+}
+
 pub(super) async fn get(api: &Api, request: &Request) -> Answer {
     let limit = Wanted::<JobId>::of(request)?.limit;
-    json(StatusCode::OK, &scan(&api.store.state(), move |state| QueueView::of(state, now(), limit)).await?)
+    let absences = api.absences().await;
+    let queue = scan(&api.store.state(), move |state| QueueView::of(state, now(), absences, limit)).await?;
+    json(StatusCode::OK, &queue)
 }
 
 pub(super) async fn why(api: &Api, request: &Request) -> Answer {
@@ -22,7 +54,7 @@ pub(super) async fn why(api: &Api, request: &Request) -> Answer {
     if !api.store.state().jobs.contains(&id) {
         api.store.linearizable().await?;
     }
-    let why = scan(&api.store.state(), move |state| WhyView::of(state, now(), id)).await?;
+    let why = api.why(&api.store.state(), id).await?;
     json(StatusCode::OK, &why.ok_or_else(|| Problem::not_found("job", &id))?)
 }
 
@@ -35,8 +67,10 @@ pub(super) async fn plan(api: &Api, request: &mut Request) -> Answer {
     };
     let repo = request.param::<RepoName>("repo")?.map(find).transpose()?;
     let refusal = check_accepted(api, &state, repo, &job).err().map(|problem| problem.detail);
+    let absences = api.absences().await;
     let plan = scan(&state, move |state| {
-        PlanView::of(state, Waits::new(state, now()).explain_new(repo, &job), job.priority, refusal)
+        let explanation = Waits::with_absences(state, now(), absences).explain_new(repo, &job);
+        PlanView::of(state, explanation, job.priority, refusal)
     });
     json(StatusCode::OK, &plan.await?)
 }

@@ -39,6 +39,8 @@ pub struct Api {
     pub storage: copies::ClusterStorage,
     /// Health of this node's actors.
     pub actors: actors::health::Board,
+    /// Sends requests to other nodes.
+    pub gateway: actors::gateway::Gateway,
     /// This node's attempts.
     pub runners: actors::runner::Runners,
     /// This node's certificates. Join tokens contain the fingerprint of the CA.
@@ -155,9 +157,8 @@ fn healthy() -> Response {
 
 /// The node is ready if it belongs to a cluster, knows a leader, and its actors are running.
 fn ready(api: &Api) -> Answer {
-    let leader = api.store.leadership().borrow().leader.is_some();
-    if !leader || api.store.state().cluster.is_none() {
-        return Err(Problem::new(Code::Unavailable, "this node does not know a leader yet"));
+    if api.store.live_leader().is_none() || api.store.state().cluster.is_none() {
+        return Err(Problem::new(Code::Unavailable, "this node does not know a leader"));
     }
     if let Some(trouble) = api.actors.trouble() {
         return Err(Problem::new(Code::Unavailable, format!("an actor of this node is failing: {trouble}")));

@@ -17,7 +17,7 @@ use crate::api::{Problem, scan};
 const FINISHED_ATTEMPTS: usize = 25;
 
 pub(super) fn leader(visit: &Visit) -> Option<NodeId> {
-    visit.api.store.leadership().borrow().leader.as_ref().map(|(id, _)| NodeId(*id))
+    visit.api.store.live_leader()
 }
 
 pub(super) fn by_name(state: &ClusterState) -> Vec<(NodeId, &Node)> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use domain::{ClusterState, RunId, Timestamp};
+use domain::{Absences, ClusterState, RunId, Timestamp};
 use maud::html;
 use pages::widgets::{card, fact, more, slots};
 use pages::{Page, Section};
@@ -25,12 +25,13 @@ fn runs(state: &ClusterState, open: bool) -> impl Iterator<Item = RunId> {
 }
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    // A node that is cut off keeps naming its last leader, so ask.
+    // A node that is cut off names its last leader for a few more seconds, so ask.
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
+    let absences = if has_leader { visit.api.absences().await } else { Absences::new() };
     let (state, now) = (visit.state(), visit.now);
     let (activity, under_way, [open, finished], turns) = scan(&state, move |state| {
         let newest = |open| runs(state, open).take(ROWS).collect::<Vec<_>>();
-        let turns = TurnView::first(state, Timestamp(now), ROWS);
+        let turns = TurnView::first(state, Timestamp(now), absences, ROWS);
         (Activity::of(state, now), runs(state, true).count(), [true, false].map(newest), turns)
     })
     .await?;

@@ -13,12 +13,12 @@ use crate::api::{Problem, now, scan};
 const ROWS: usize = 100;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let state = visit.state();
+    let (absences, state) = (visit.api.absences().await, visit.state());
     let (queue, count, held) = scan(&state, |state| {
         let held = || state.jobs.iter().filter(|(_, job)| job.state == JobState::Held);
         let waits = Waits::new(state, now());
         let first = held().take(ROWS).map(|(id, job)| JobView::of(state, &waits, *id, job));
-        (QueueView::of(state, now(), ROWS), held().count(), first.collect::<Vec<_>>())
+        (QueueView::of(state, now(), absences, ROWS), held().count(), first.collect::<Vec<_>>())
     })
     .await?;
     let held = html! { @for job in &held { (row(visit, &state, job, None)) } };

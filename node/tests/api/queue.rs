@@ -42,6 +42,7 @@ async fn invalid_policies_and_requirements_are_refused_by_name() {
 #[tokio::test(flavor = "multi_thread")]
 async fn queue_why_and_plan_agree_on_order_and_limits() {
     let node = Alone::with(|config| config.node.slots = 1).await;
+    node.until_available().await;
     let description = Description::of(&node).await;
     let call = async |method, path: &str, body| description.call(&node, method, path, body).await.body;
     let why = async |run: &str| call("GET", &format!("/v1/jobs/{run}.0/why"), None).await;

@@ -56,6 +56,7 @@ async fn policy_files_are_read_in_every_form_or_refused_with_their_line() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_jobs_are_explained() {
     let shell = Shell::start().await;
+    shell.node.until_available().await;
     assert_has(&shell.run("plan", 0).await.text(), &["could start now", "it has room for the job  alone"]);
     assert_has(&shell.run("plan --device gpu=2", 1).await.text(), &["would wait", "enough gpu devices"]);
     assert_has(&shell.run("plan --device gpu --device gpu", 2).await.stderr, &["gpu=COUNT"]);

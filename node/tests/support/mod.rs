@@ -144,6 +144,14 @@ impl Alone {
         }
     }
 
+    /// Waits until the node's heartbeat has offered its slots. That leaves no trace in the state.
+    pub async fn until_available(&self) {
+        let job = serde_json::json!({ "script": "true" });
+        while self.post("/v1/queue/plan", job.clone()).await.1["code"] != "ready" {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    }
+
     pub async fn post(&self, path: &str, body: Value) -> (StatusCode, Value) {
         read(self.authorized(Method::POST, path).json(&body).send().await.unwrap()).await
     }

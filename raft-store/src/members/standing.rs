@@ -22,6 +22,9 @@ pub(crate) enum Standing {
     Removed(String),
 }
 
+/// A node counts as cut off after this many election timeouts.
+const SILENT_ELECTIONS: u32 = 4;
+
 /// This node was removed from its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Removed {
@@ -36,14 +39,14 @@ pub(crate) async fn run(members: Arc<Members>) {
     // Also ask once at the start: the address of this node may have changed.
     let mut asked = false;
     let mut applied = members.view.index();
-    let (pause, mut leadership) = (members.timings.election * 4, members.leadership.clone());
+    let (pause, mut leadership) = (members.timings.election * SILENT_ELECTIONS, members.leadership.clone());
     loop {
         if let Some(name) = members.removed_here() {
             return members.say_removed(name);
         }
         // A node that leads without a majority counts as silent, too. It may have been removed under a later
         // leader, and then no member answers it.
-        let silent = members.heard.borrow().elapsed() >= pause && !members.is_followed(pause);
+        let silent = members.is_cut_off();
         let belongs = members.raft.is_initialized().await.unwrap_or(false);
         if belongs && (silent || !asked) {
             asked = true;
@@ -70,6 +73,12 @@ pub(crate) async fn run(members: Arc<Members>) {
 }
 
 impl Members {
+    /// Whether this node has heard from neither a leader nor a majority of followers for a while.
+    pub(super) fn is_cut_off(&self) -> bool {
+        let limit = self.timings.election * SILENT_ELECTIONS;
+        self.heard.borrow().elapsed() >= limit && !self.is_followed(limit)
+    }
+
     /// Whether this node leads and a majority has confirmed it within this time.
     pub(super) fn is_followed(&self, within: Duration) -> bool {
         let acknowledged =

@@ -6,6 +6,16 @@ use super::{Ask, Member, MembersError, Removed, Told};
 use crate::store::Store;
 
 impl Store {
+    /// The leader, unless this node has lost contact with it, or leads and has lost its majority. Raft itself
+    /// names the last leader until another one is elected.
+    #[must_use]
+    pub fn live_leader(&self) -> Option<NodeId> {
+        let leader = self.leadership().borrow().leader.as_ref().map(|(id, _)| NodeId(*id));
+        // The only voter needs nobody's answer.
+        let members = self.membership();
+        leader.filter(|_| !members.is_cut_off() || self.status().voters == [NodeId(members.id())])
+    }
+
     /// All members as the leader knows them. Without a leader, as this node knows them.
     pub async fn members(&self) -> Vec<Member> {
         let leadership = self.leadership().borrow().clone();

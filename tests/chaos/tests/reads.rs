@@ -1,8 +1,9 @@
-//! Checks that every node finds a committed run by its id at once.
+//! Checks that answers are up to date: about new runs, about silent nodes, and about the leader.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use chaos::cluster::Cluster;
+use chaos::cluster::{Cluster, Plan};
+use chaos::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -25,4 +26,56 @@ async fn new_run_is_known_to_every_node_at_once() {
     let unknown =
         cluster.nodes[1].request(Method::GET, "/v1/runs/01J9ZC3V5W6X7Y8Z9A0B1C2D3E").send().await.unwrap();
     assert_eq!(unknown.status(), StatusCode::NOT_FOUND);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_explains_that_a_silent_node_is_unavailable() {
+    let mut cluster = Cluster::start_with(&Plan::fake(3).patient()).await;
+    cluster.agreed().await;
+    let (silent, asked) = cluster.others(cluster.leader().await);
+    let name = cluster.nodes[silent].name.clone();
+    let job = json!({ "script": "true", "require": format!("name == {name}") });
+    cluster.nodes[silent].kill();
+    let node = &cluster.nodes[asked];
+    until("the leader misses the node's heartbeats", async || {
+        let plan = node.request(Method::POST, "/v1/queue/plan").json(&job).send().await.ok()?;
+        let plan: Value = plan.json().await.ok()?;
+        plan["queue"]["rejected"][0]["reason"].as_str()?.contains("not heard").then_some(())
+    })
+    .await;
+    let why = node.get(&format!("/v1/jobs/{}.0/why", node.submit(&job).await)).await;
+    assert_eq!(why["code"], "unavailable", "{why}");
+    assert_eq!(why["queue"]["rejected"][0]["nodes"]["names"], json!([name]));
+    assert_eq!(node.get("/v1/queue").await["next"][0]["job"]["reason"], why["reason"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_without_a_quorum_names_no_leader_and_is_not_ready() {
+    let mut cluster = Cluster::start_with(&Plan::fake(3)).await;
+    for has_led in [true, false] {
+        let leader = cluster.leader().await;
+        let last = if has_led { leader } else { cluster.others(leader).0 };
+        let (one, other) = cluster.others(last);
+        cluster.nodes[one].kill();
+        cluster.nodes[other].kill();
+        until("the last node is not ready", async || {
+            let ready = cluster.nodes[last].request(Method::GET, "/readyz").send().await.ok()?;
+            (ready.status() == StatusCode::SERVICE_UNAVAILABLE).then_some(())
+        })
+        .await;
+        let seen = cluster.nodes[last].get("/v1/cluster").await;
+        assert_eq!((&seen["leader"], &seen["is_me"]), (&Value::Null, &json!(false)));
+        cluster.start_all();
+        until("it is ready again", async || cluster.nodes[last].try_get("/readyz").await).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn single_node_stays_ready_although_it_hears_nobody() {
+    let plan = Plan { raft: ", heartbeat_ms = 50, election_ms = 300".to_owned(), ..Plan::fake(1) };
+    let cluster = Cluster::start_with(&plan).await;
+    // Longer than the four election timeouts after which a node counts as cut off.
+    tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
+    assert_eq!(cluster.nodes[0].try_get("/readyz").await, Some(json!({ "ready": true })));
+    assert_eq!(cluster.nodes[0].get("/v1/cluster").await["is_me"], true);
 }

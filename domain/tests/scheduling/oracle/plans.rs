@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{ClusterState, JobId, JobState, NodeId, Plan, Reason, Scope, Timestamp, Waits, limits};
+use domain::{Absence, ClusterState, JobId, JobState, NodeId, Plan, Reason, Scope, Timestamp, Waits, limits};
 
 use super::rules::{Room, job, limits_of, scopes_of, share_of, suits, turn_of};
 use super::{Census, Oracle, count_of};
@@ -65,7 +65,8 @@ impl Oracle {
             );
             seen.note(Fact::PreemptionWithReservation);
         }
-        let waits = Waits::new(state, now);
+        let absent = state.nodes.iter().filter(|(id, _)| !candidates.contains(id));
+        let waits = Waits::with_absences(state, now, absent.map(|(id, _)| (*id, Absence::Silent)).collect());
         let waiting =
             state.jobs.iter().filter(|(id, job)| job.state == JobState::Queued && !placed.contains(id));
         for (id, job) in waiting.step_by(1 + state.queue.len() * state.nodes.len() / MOST_PAIRS) {
@@ -161,17 +162,18 @@ impl Outlook<'_> {
         } else if self.is_limited(id) {
             Fact::WaitsForLimit
         } else {
-            let mut found = if reserved.is_some() { Fact::WaitsWithReservation } else { Fact::WaitsForRoom };
+            let mut found = Fact::WaitsForRoom;
             for node in
                 suitable.filter(|node| self.census.has_room(state, **node, own, reserved == Some(node)))
             {
                 assert!(!self.candidates.contains(node), "{id} waits, though it fits on {node}");
                 found = Fact::WaitsForCandidate;
             }
-            found
+            if reserved.is_some() { Fact::WaitsWithReservation } else { found }
         };
         let explained = match why {
-            None => Fact::WaitsForCandidate,
+            None => panic!("{id} waits without a reason"),
+            Some(Reason::Unavailable) => Fact::WaitsForCandidate,
             Some(Reason::Limit { .. }) => Fact::WaitsForLimit,
             Some(Reason::Reserved { .. }) => Fact::WaitsWithReservation,
             Some(Reason::Full) => Fact::WaitsForRoom,

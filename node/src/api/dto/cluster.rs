@@ -160,13 +160,13 @@ pub struct ClusterView {
 
 impl ClusterView {
     #[must_use]
-    pub fn of((index, state): (u64, &ClusterState), status: &Status) -> Self {
+    pub fn of((index, state): (u64, &ClusterState), status: &Status, is_led: bool) -> Self {
+        let leader = status.leadership.leader.as_ref().filter(|_| is_led).map(|(id, _)| NodeId(*id));
         let names = |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect();
-        let leader = status.leadership.leader.as_ref().map(|(id, _)| NodeId(*id));
         Self {
             id: state.cluster.map(|id| id.to_string()),
             leader: leader.map(|id| id.to_string()),
-            is_me: status.leadership.is_me,
+            is_me: status.leadership.is_me && is_led,
             term: status.leadership.term,
             last_log: status.last_log,
             applied: index,

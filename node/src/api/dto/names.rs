@@ -25,6 +25,7 @@ pub const WAITS: &[&str] = &[
     "draining",
     "limit",
     "reserved",
+    "unavailable",
     "full",
     "needs",
     "deciding",
@@ -44,7 +45,7 @@ pub const WAITS: &[&str] = &[
 ];
 /// Why a node cannot take a job.
 pub const REJECTIONS: &[&str] =
-    &["lost", "label", "expression", "taint", "too_small", "draining", "full", "reserved"];
+    &["lost", "label", "expression", "taint", "too_small", "draining", "full", "reserved", "unavailable"];
 /// Severities of annotations.
 pub const LEVELS: [&str; 3] = ["notice", "warning", "error"];
 pub const DELIVERY_STATES: [&str; 3] = ["pending", "expanding", "expanded"];

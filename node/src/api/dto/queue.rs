@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{ClusterState, Meter, Scope, Standing, Timestamp, Waits};
+use domain::{Absences, ClusterState, Meter, Scope, Standing, Timestamp, Waits};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -65,14 +65,14 @@ pub struct TurnView {
 
 impl QueueView {
     #[must_use]
-    pub fn of(state: &ClusterState, now: Timestamp, most: usize) -> Self {
+    pub fn of(state: &ClusterState, now: Timestamp, absences: Absences, most: usize) -> Self {
         Self {
             queued: state.queue.len(),
             aging_seconds: state.policy().aging_seconds,
             preemptions_per_hour: state.policy().preemptions_per_hour,
             recent_preemptions: state.recent_events(&Meter::Preemptions, now),
             scopes: state.standings(now).iter().map(|standing| ScopeView::of(state, standing)).collect(),
-            next: TurnView::first(state, now, most),
+            next: TurnView::first(state, now, absences, most),
         }
     }
 }
@@ -80,8 +80,8 @@ impl QueueView {
 impl TurnView {
     /// Cost: O(`most` × nodes + queued jobs that were tried before).
     #[must_use]
-    pub fn first(state: &ClusterState, now: Timestamp, most: usize) -> Vec<Self> {
-        let (waits, mut positions) = (Waits::new(state, now), BTreeMap::new());
+    pub fn first(state: &ClusterState, now: Timestamp, absences: Absences, most: usize) -> Vec<Self> {
+        let (waits, mut positions) = (Waits::with_absences(state, now, absences), BTreeMap::new());
         let turns = state.turns().take(most).filter_map(|turn| {
             let share = state.share_of(state.repo_of(turn.job.run));
             Some(Self {

@@ -1,6 +1,6 @@
 //! What a job waits for, or would wait for, as the API shows it.
 
-use domain::{ClusterState, Explanation, Hold, Job, JobId, JobState, NodeId, Reason, Timestamp, Waits};
+use domain::{ClusterState, Explanation, Hold, Job, JobId, JobState, NodeId, Reason, Waits};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -82,9 +82,9 @@ pub struct RejectionView {
 impl WhyView {
     /// None if the job does not exist. Cost: O(nodes + jobs that are due earlier).
     #[must_use]
-    pub fn of(state: &ClusterState, now: Timestamp, id: JobId) -> Option<Self> {
-        let (job, waits) = (state.jobs.get(&id)?, Waits::new(state, now));
-        let (view, explanation) = (JobView::of(state, &waits, id, job), waits.explain(id));
+    pub fn of(state: &ClusterState, waits: &Waits<'_>, id: JobId) -> Option<Self> {
+        let job = state.jobs.get(&id)?;
+        let (view, explanation) = (JobView::of(state, waits, id, job), waits.explain(id));
         let said = view.reason.clone().unwrap_or_default();
         let (code, reason) = match job.state {
             JobState::Queued => queued(explanation.as_ref().and_then(|it| it.reason.as_ref())),

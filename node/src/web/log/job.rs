@@ -37,10 +37,13 @@ impl JobPage<'_> {
             Some(Attempt { outcome: Some(outcome), reason, .. }) => {
                 (status_of(*outcome), Some(reason.to_string()))
             }
-            _ => (
-                job_status(state, shown.job, job),
-                JobView::of(state, &Waits::new(state, crate::api::now()), shown.job, job).reason,
-            ),
+            _ => {
+                let reason = match &self.why {
+                    Some(why) => why.job.reason.clone(),
+                    None => JobView::of(state, &Waits::new(state, state.now), shown.job, job).reason,
+                };
+                (job_status(state, shown.job, job), reason)
+            }
         }
     }
 

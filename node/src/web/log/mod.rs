@@ -18,8 +18,7 @@ use storage::logs::Outline;
 use tokio::time::timeout;
 
 use super::visit::Visit;
-use crate::api::dto::WhyView;
-use crate::api::{Problem, now, scan};
+use crate::api::Problem;
 use job::JobPage;
 use position::Position;
 
@@ -40,7 +39,7 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     };
     let shown = AttemptId { job: id, number: number.unwrap_or(job.attempts) };
     let is_queued = job.state == JobState::Queued && shown.number == job.attempts;
-    let why = if is_queued { scan(state, move |state| WhyView::of(state, now(), id)).await? } else { None };
+    let why = if is_queued { visit.api.why(state, id).await? } else { None };
     let page = JobPage { visit, state, run, job, shown, why };
     match (page.attempt(), number) {
         (Some(_), _) => {}
