@@ -11,7 +11,7 @@ kills=${1:-1000}
 seeds=${2:-1000}
 
 echo "== $kills kills"
-TROUPE_CRASH_KILLS=$kills cargo test -p crash --test killed -- --nocapture
+TROUPE_CRASH_KILLS=$kills cargo test -p crash killed:: -- --nocapture
 echo "== $((seeds * 10)) histories of the state machine"
 TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain --test simulation -- --nocapture
 echo "== $((seeds * 10)) histories of the scheduler"

@@ -1,12 +1,6 @@
 //! Tests the checks before a container starts: whether the attempt is still placed here, and whether the
 //! machine can run it.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "support/rig.rs"]
-mod rig;
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +9,8 @@ use actors::replica::Replica;
 use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found};
 use domain::{Command, JobState, Outcome, Reply, Requirements};
 use futures::future::BoxFuture;
-use rig::{Kind, Rig, run, spec};
+
+use crate::support::rig::{Kind, Rig, run, spec};
 
 #[tokio::test]
 async fn attempt_with_withdrawn_placement_does_not_start() {

@@ -1,10 +1,6 @@
 //! Tests what a node adopts after a restart: attempts keep their slots, and cleaning up others does not block
 //! them.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +16,10 @@ use domain::{
 };
 use futures::future::BoxFuture;
 use sources::Mirrors;
-use support::{OneCopy, PATIENCE, submit};
 use tokio::sync::watch;
+
+use crate::support;
+use crate::support::{OneCopy, PATIENCE, submit};
 
 const ME: NodeId = NodeId(7);
 

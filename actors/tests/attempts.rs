@@ -1,20 +1,16 @@
 //! Tests attempts from start to end, as plain processes and in real containers. The state is in memory. With
 //! `TROUPE_NO_DOCKER=1`, the tests with containers are skipped and say so.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "support/rig.rs"]
-mod rig;
-mod support;
-
 use std::time::Duration;
 
 use actors::runner::work::{Survivor, Work};
 use containers::FoundState;
 use domain::{JobSpec, Outcome};
-use rig::{FENCE, Kind, Rig, codes, run, spec};
-use support::PATIENCE;
 use tokio::time::Instant;
+
+use crate::support;
+use crate::support::PATIENCE;
+use crate::support::rig::{FENCE, Kind, Rig, codes, run, spec};
 
 async fn steps_run(kind: Kind, number: u64) {
     let slot = matches!(kind, Kind::Containers).then_some(0);

@@ -1,19 +1,16 @@
 //! Tests attempts of jobs with expressions, whose steps the node orders one by one, as plain processes and in
 //! real containers. With `TROUPE_NO_DOCKER=1`, the tests with containers are skipped and say so.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "support/rig.rs"]
-mod rig;
-mod support;
-
 use std::sync::Arc;
 
 use actors::runner::work::{Finished, Work};
 use actors::secrets::{JobSecrets, Unavailable};
 use domain::{Action, ClusterState, Event, JobId, JobSpec, Level, Outcome, RepoId, StepSpec};
-use rig::{FENCE, Kind, Rig, codes, run, spec};
 use vault::Unopened;
+
+use crate::support;
+use crate::support::rig;
+use crate::support::rig::{FENCE, Kind, Rig, codes, run, spec};
 
 fn pairs(list: &[(&str, &str)]) -> Vec<(String, String)> {
     list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()

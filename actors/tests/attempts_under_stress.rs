@@ -1,12 +1,6 @@
 //! Tests attempts whose job, engine or node misbehaves: endless output, forged init messages, engines that
 //! hang or answer late, and kills from outside. Jobs run as plain processes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "support/rig.rs"]
-mod rig;
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +11,12 @@ use domain::{Action, JobSpec, Outcome, StepSpec};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use init::wire::{self, FrameKind};
-use rig::{FENCE, Kind, Rig, Running, run, spec};
-use support::PATIENCE;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+
+use crate::support::PATIENCE;
+use crate::support::rig;
+use crate::support::rig::{FENCE, Kind, Rig, Running, run, spec};
 
 /// Writes faster than any log is copied, but not for ever, so that a failed test cannot fill the disk. The
 /// trap shows that the script was asked to end. The shell's own messages about that are dropped, because they

@@ -1,16 +1,14 @@
 //! Tests services, container steps and caches of paths outside the workspace, in real containers (bad-input
 //! row 37). With `TROUPE_NO_DOCKER=1`, these tests are skipped and say so. Without an engine they fail.
 
-#[path = "support/pair.rs"]
-mod pair;
-mod support;
-
 use std::time::Duration;
 
 use containers::{FoundState, Part};
 use domain::{Action, Container, Event, JobSpec, Native, Outcome, Service, StepSpec};
-use pair::{Kind, Pair, native, push, run, spec};
-use support::PATIENCE;
+
+use crate::support::PATIENCE;
+use crate::support::pair;
+use crate::support::pair::{Kind, Pair, native, push, run, spec};
 
 const MAIN: &str = "refs/heads/main";
 const IMAGE: &str = "troupe/busybox:local";

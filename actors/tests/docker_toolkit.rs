@@ -1,15 +1,10 @@
 //! Tests how containers reach the cache and artifact services of their node. With `TROUPE_NO_DOCKER=1`, the
 //! tests are skipped and say so.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "support/rig.rs"]
-mod rig;
-mod support;
-
 use actors::runner::work::Work;
 use domain::{Action, JobSpec, Outcome, StepSpec};
-use rig::{Kind, Rig, run, spec, step};
+
+use crate::support::rig::{Kind, Rig, run, spec, step};
 
 const ASK: &str = r#"wget -Y off -qO- --header "Authorization: Bearer $ACTIONS_RUNTIME_TOKEN" "${ACTIONS_CACHE_URL}_apis/artifactcache/caches?key=k""#;
 const WAIT: &str = "echo > ready; while [ ! -e go ]; do sleep 0.02; done; echo > going";

@@ -1,12 +1,6 @@
 //! Tests the gateway between two processes over real links. ractor's process groups and registry are global
 //! to a process, so the peer is this test's own binary, started again. Bulk transfers need no second process.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "support/peers.rs"]
-mod peers;
-mod support;
-
 use std::sync::Arc;
 
 use actors::bulk;
@@ -18,16 +12,11 @@ use domain::{AttemptId, Command, DeliveryId, Fence, Holding, JobId, NodeId, RunI
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use links::{Dialer, Limits, Port, Protocol, ca};
-use peers::{A, B, Here, facts, identity, peer, port_child};
 use storage::blobs::ByteStream;
-use support::{OneCopy, PATIENCE};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Runs the other process. Does nothing unless it was started as the peer.
-#[tokio::test]
-async fn peer_process() {
-    peers::be_peer().await;
-}
+use crate::support::peers::{self, A, B, Here, facts, identity, peer, port_child};
+use crate::support::{OneCopy, PATIENCE};
 
 #[tokio::test]
 async fn requests_between_two_processes() {

@@ -1,24 +1,13 @@
 //! Tests the gateway against peers with a valid certificate that claim another name, have restarted, or send
 //! garbage (rows 44 and 45 of docs/bad-input.md, and the traps of docs/architecture.md, section 9).
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "support/peers.rs"]
-mod peers;
-mod support;
-
 use actors::gateway::{Answer, CallError, Rejection, Request};
 use domain::{AttemptId, BootId, Fence, JobId, RunId};
 use links::{Dialer, Protocol, ca};
-use peers::{A, B, Here, identity, peer, until, until_answered};
-use support::PATIENCE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Runs the other process. Does nothing unless it was started as the peer.
-#[tokio::test]
-async fn peer_process() {
-    peers::be_peer().await;
-}
+use crate::support::PATIENCE;
+use crate::support::peers::{A, B, Here, identity, peer, until, until_answered};
 
 fn signal(process: &tokio::process::Child, signal: rustix::process::Signal) {
     let pid = rustix::process::Pid::from_raw(process.id().unwrap() as i32).unwrap();

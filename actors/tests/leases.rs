@@ -1,10 +1,6 @@
 //! Tests leases: silent nodes, new leaders, and attempts that must end at once. The state is in memory, and
 //! the tests send the heartbeats of the other nodes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-mod support;
-
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -22,8 +18,10 @@ use domain::{
 };
 use futures::future::BoxFuture;
 use sources::Mirrors;
-use support::{OneCopy, PATIENCE, submit};
 use tokio::sync::{broadcast, watch};
+
+use crate::support;
+use crate::support::{OneCopy, PATIENCE, submit};
 
 const ME: NodeId = NodeId(7);
 const SILENT: NodeId = NodeId(8);

@@ -1,11 +1,7 @@
 //! Tests a single node from a submitted run to its end, through queue, gateway and runners. Run only one node
 //! per test process.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "one_node/placement.rs"]
 mod placement;
-mod support;
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -26,7 +22,9 @@ use domain::{
 use sources::Mirrors;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
-use support::{Bench, BenchWork, OneCopy, submit};
+
+use crate::support;
+use crate::support::{Bench, BenchWork, OneCopy, submit};
 
 const ME: NodeId = NodeId(7);
 

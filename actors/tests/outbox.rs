@@ -1,10 +1,6 @@
 //! Tests commit statuses with a fake forge that serves the real endpoints and fails on request. The state is
 //! in memory.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-mod support;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +17,10 @@ use domain::{
 };
 use fixtures::{FakeForge, Told, Trouble};
 use sources::Mirrors;
-use support::{Bench, BenchWork, OneCopy, PATIENCE};
 use vault::{Purpose, Vault};
+
+use crate::support;
+use crate::support::{Bench, BenchWork, OneCopy, PATIENCE};
 
 const ME: NodeId = NodeId(7);
 /// A registered node that does nothing. Deliveries are assigned to it, so that the test can expand them.

@@ -1,18 +1,13 @@
 //! Tests attempts of paused runs: nothing runs, time limits stop, and cancel and kill still work.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "support/rig.rs"]
-mod rig;
-mod support;
-
 use std::time::Duration;
 
 use containers::FoundState;
 use domain::{Action, JobSpec, Outcome, StepSpec};
-use rig::{Kind, Rig, Running, codes, run, spec};
-use support::PATIENCE;
 use tokio::time::Instant;
+
+use crate::support::PATIENCE;
+use crate::support::rig::{Kind, Rig, Running, codes, run, spec};
 
 /// Writes lines until the file `stop` exists.
 const SCRIPT: &str = "while [ ! -e stop ]; do echo x >> lines; sleep 0.01; done; echo done";

@@ -2,13 +2,8 @@
 //! as plain processes and in containers. The state is in memory. With `TROUPE_NO_DOCKER=1`, the tests with
 //! containers are skipped and say so.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-#[path = "push/notifications.rs"]
 mod notifications;
-#[path = "push/reruns.rs"]
 mod reruns;
-mod support;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -35,7 +30,9 @@ use runtimes::Runtimes;
 use sources::Mirrors;
 use storage::artifacts::Limits;
 use storage::logs::{Content, FrameRef};
-use support::OneCopy;
+
+use crate::support;
+use crate::support::OneCopy;
 
 const REPO: RepoId = RepoId(7);
 const WORKFLOW: &str = "

@@ -1,15 +1,14 @@
 //! Tests artifacts and caches on two nodes that run jobs as processes (bad-input rows 20 and 29).
 
-#[path = "support/pair.rs"]
-mod pair;
-mod support;
-
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actors::replica::Replica;
 use domain::{Event, EventKind, Native, Outcome, StepSpec};
-use pair::{Kind, Pair, event, native, push, run, spec};
+
+use crate::support;
+use crate::support::pair;
+use crate::support::pair::{Kind, Pair, event, native, push, run, spec};
 
 const MAIN: &str = "refs/heads/main";
 

@@ -1,9 +1,5 @@
 //! Tests a single node with the real Raft store and cluster port instead of a state in memory.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-mod support;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,8 +15,10 @@ use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
 use sources::Mirrors;
-use support::{Bench, BenchWork, PATIENCE, submission};
 use tokio_util::sync::CancellationToken;
+
+use crate::support;
+use crate::support::{Bench, BenchWork, PATIENCE, submission};
 
 async fn until_state(store: &Store, job: JobId, wanted: JobState) {
     let mut applied = store.applied();

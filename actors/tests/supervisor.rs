@@ -1,7 +1,5 @@
 //! Tests the supervisor with children that panic, fail to start or stop by themselves.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;

@@ -2,18 +2,18 @@
 //! volumes, and copying files. With `TROUPE_NO_DOCKER=1`, these tests are skipped and say so. Without an
 //! engine they fail.
 
-mod container;
-
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use container::{Bench, IMAGE, Result, lease};
 use containers::beside::{Beside, BesideSpec, Standing, Volume};
 use containers::{ContainerId, DockerOptions, Error, Executor, Extras, FoundState, Part, options};
 use domain::{Fence, RepoId, Resources};
 use futures::{StreamExt, TryStreamExt};
 use init::permit::{self, Permit};
+
+use crate::container;
+use crate::container::{Bench, IMAGE, Result, lease};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -2,14 +2,13 @@
 //! Images are derived from the one that scripts/base-image.sh builds. With `TROUPE_NO_DOCKER=1`, these tests
 //! are skipped and say so. Without an engine they fail.
 
-mod container;
-
 use std::time::Duration;
 
-use container::{Bench, IMAGE, Result, said};
 use containers::init_binary;
 use containers::{ContainerSpec, DockerExecutor, DockerOptions, Error, Executor};
 use domain::Resources;
+
+use crate::container::{Bench, IMAGE, Result, said};
 
 #[tokio::test]
 async fn image_with_an_unknown_user_is_refused_with_the_engine_message() -> Result {

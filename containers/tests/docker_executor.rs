@@ -2,14 +2,11 @@
 //! rows 37, 40, 41). With `TROUPE_NO_DOCKER=1`, these tests are skipped and say so. Without an engine they
 //! fail.
 
-mod container;
-
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use container::{Bench, IMAGE, Result, lease};
 use containers::{ContainerSpec, DockerOptions, Error, Executor, FoundState, Lease};
 use domain::Fence;
 use init::wire::{FrameKind, Outcome};
@@ -17,6 +14,8 @@ use storage::logs::{Content, Event, Frame, LogStore};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use crate::container::{Bench, IMAGE, Result, lease};
 
 impl Bench {
     /// Everything that the init wrote: the text of the log, and all other frames.

@@ -1,16 +1,15 @@
 //! Tests building images and looking into them, with a real engine. With `TROUPE_NO_DOCKER=1`, these tests
 //! are skipped and say so. Without an engine they fail.
 
-mod container;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use container::{Bench, IMAGE, Result, said};
 use containers::{Beside, DockerOptions, Error, Executor};
 use domain::Resources;
+
+use crate::container::{Bench, IMAGE, Result, said};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const MOST: Resources = Resources { cpu_millis: 500, memory_mib: 3072 };

@@ -1,7 +1,4 @@
 //! Copies of blobs: how they are made, read, mended and given up.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-mod support;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +10,8 @@ use copies::{AtRisk, Parts};
 use domain::{Artifact, Blob, Command, NodeId, Place, Progress, RunId};
 use futures::TryStreamExt;
 use storage::blobs::{BLOCK_BYTES, Source};
-use support::Cluster;
+
+use crate::support::Cluster;
 
 fn content() -> Vec<u8> {
     (0..3 * BLOCK_BYTES + 17).map(|n| (n % 251) as u8).collect()

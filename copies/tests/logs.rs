@@ -1,7 +1,4 @@
 //! Tests logs in a cluster: copied while they grow, read while nodes fail, sealed, and removed.
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
 
 use std::convert::Infallible;
 use std::fs;
@@ -15,8 +12,9 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use storage::blobs::ByteStream;
 use storage::logs::{Content, FrameRef, LogStore, Selection, SpoolCopier};
-use support::{Cluster, PATIENCE};
 use tokio::task::JoinSet;
+
+use crate::support::{Cluster, PATIENCE};
 
 /// An attempt on node 1, whose second node is node 2.
 struct Job {

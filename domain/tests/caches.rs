@@ -1,9 +1,8 @@
 //! Caches whose node was lost or removed do not block new ones.
 
-mod support;
-
 use domain::{BootId, CacheEntry, Command, NodeId, Timestamp};
-use support::{Cluster, REPO, START, node_facts};
+
+use crate::support::{Cluster, REPO, START, node_facts};
 
 /// Two nodes and a repository.
 fn cluster() -> Cluster {

@@ -1,8 +1,6 @@
 //! What a cancelled run ends, and which jobs still run: `if: always()` and `if: cancelled()`, as in GitHub's
 //! "Workflow cancellation".
 
-mod support;
-
 use std::sync::Arc;
 
 use domain::JobState::{Deciding, Finished, Held, Open, Placed, Queued, Running, Waiting};
@@ -10,7 +8,8 @@ use domain::{
     Command, Concurrency, Condition, Event, EventKind, Hold, JobForm, JobId, NewJob, NewRun, Outcome, Reply,
     RunId, SpecBytes, Verdict, limits,
 };
-use support::{Cluster, job, run};
+
+use crate::support::{Cluster, job, run};
 
 fn cancel(cluster: &mut Cluster, run: u128, force: bool) {
     cluster.done(Command::CancelRun { run: RunId(run), force });

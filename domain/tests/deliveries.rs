@@ -1,9 +1,8 @@
 //! How deliveries are accepted, expanded, numbered and forgotten.
 
-mod support;
-
 use domain::{Command, DeliveryId, Event, EventKind, NewRun, Refusal, Reply, RepoId, RunId, limits};
-use support::{Cluster, NODE, REPO, accept, expanded, push_to_main, put_repo};
+
+use crate::support::{Cluster, NODE, REPO, accept, expanded, push_to_main, put_repo};
 
 fn accept_push(cluster: &mut Cluster, id: u128) -> DeliveryId {
     cluster.accept(id, push_to_main())

@@ -1,8 +1,6 @@
 //! Nobody gets secrets or approvals by changing a workflow file or a clone URL, or by approving their own
 //! run.
 
-mod support;
-
 use std::sync::Arc;
 
 use domain::JobState::{Held, Queued};
@@ -10,7 +8,9 @@ use domain::{
     Command, Concurrency, DeliveryId, Event, EventKind, JobId, NewJob, PutEnvironmentSecret, Refusal,
     RemoveEnvironmentSecret, Reply, RepoId, RunId, Sealed,
 };
-use support::{Cluster, REPO, accept, create_token, job, put_repo, run};
+
+use crate::support;
+use crate::support::{Cluster, REPO, accept, create_token, job, put_repo, run};
 
 fn put_environment(cluster: &mut Cluster, approval: bool, alone: bool) {
     cluster.done(support::put_environment("Live", approval, Some(alone)));

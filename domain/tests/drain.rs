@@ -1,13 +1,12 @@
 //! Nodes that drain: deadlines, which losses count against a job, and what remains after the node starts
 //! again.
 
-mod support;
-
 use domain::{
     BootId, Command, JobId, JobState, NewJob, NodeFacts, Outcome, Progress, Refusal, Reply, Retry, RunId,
     Timestamp,
 };
-use support::{Cluster, NODE, node_facts, run, submit};
+
+use crate::support::{Cluster, NODE, node_facts, run, submit};
 
 const JOB: JobId = JobId { run: RunId(7), index: 0 };
 const DEADLINE: Timestamp = Timestamp(1000);

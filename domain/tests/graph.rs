@@ -1,12 +1,11 @@
 //! Graphs of jobs, cancellation, lost nodes, and refusals that name the invalid field.
 
-mod support;
-
 use domain::{
     BootId, Command, Condition, JobId, JobState, Labels, NewJob, NodeFacts, NodeId, Outcome, Progress,
     Reason, Refusal, Reply, Resources, Retry, RunId, Timestamp,
 };
-use support::{Cluster, NODE, node_facts, run};
+
+use crate::support::{Cluster, NODE, node_facts, run};
 
 const RUN: RunId = RunId(9);
 

@@ -1,13 +1,13 @@
 //! Jobs that could begin but are held, for their next try or for a review. Also how much strangers can queue.
 
-mod support;
-
 use domain::JobState::{Finished, Held, Queued};
 use domain::{
     Command, Event, EventKind, Hold, JobForm, JobId, NewJob, NodeId, Outcome, Placement, Refusal, Reply,
     Resources, Retry, RunId, Timestamp,
 };
-use support::{Cluster, NODE, REPO, job, run};
+
+use crate::support;
+use crate::support::{Cluster, NODE, REPO, job, run};
 
 const RETRY: Retry = Retry { attempts: 3, backoff_seconds: 10, lost: true, failed: true, timed_out: false };
 

@@ -1,9 +1,8 @@
 //! Nodes announce which keys for secrets they have.
 
-mod support;
-
 use domain::{AnnounceKeys, Command, KeyId, NodeId, Refusal, Reply, limits};
-use support::{Cluster, node_facts};
+
+use crate::support::{Cluster, node_facts};
 
 const OLD: KeyId = KeyId([1; 4]);
 const NEW: KeyId = KeyId([2; 4]);

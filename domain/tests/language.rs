@@ -1,8 +1,6 @@
 //! Features of workflows beyond plain graphs of jobs: groups, verdicts, concurrency, approval, schedules, and
 //! workflows that follow others.
 
-mod support;
-
 use std::sync::Arc;
 
 use domain::{
@@ -21,7 +19,8 @@ fn matrix(fail_fast: bool, max_parallel: u16) -> Vec<NewJob> {
 }
 
 use JobState::{Deciding, Finished, Held, Open, Queued, Waiting};
-use support::{Cluster, REPO, expanded, job, run};
+
+use crate::support::{Cluster, REPO, expanded, job, run};
 
 #[test]
 fn a_group_ends_as_its_members_do() {

@@ -1,9 +1,8 @@
 //! Join tokens, admitted nodes and removed nodes.
 
-mod support;
-
 use domain::{ClusterId, Command, NodeFacts, NodeId, Refusal, Reply, Timestamp, TokenId, invariants, limits};
-use support::{Cluster, node_facts};
+
+use crate::support::{Cluster, node_facts};
 
 const TOKEN: [u8; 32] = [7; 32];
 const HOUR: u64 = 3600 * 1000;

@@ -1,13 +1,13 @@
 //! Which ends of runs give a message, and what becomes of it.
 
-mod support;
-
 use domain::Outcome::{Cancelled, Failed, Succeeded, TimedOut};
 use domain::{
     Command, Event, EventKind, NewJob, NewRun, Outcome, PutRule, RemoveRule, ReportNotification, RerunScope,
     Rule, RunId, SendResult, Target, limits,
 };
-use support::{Cluster, MAIN, expanded, job, push_to_main, rerun, run};
+
+use crate::support;
+use crate::support::{Cluster, MAIN, expanded, job, push_to_main, rerun, run};
 
 fn rule(name: &str, change: impl FnOnce(&mut Rule)) -> PutRule {
     let (repos, branches) = Default::default();

@@ -1,13 +1,12 @@
 //! The order of runs in a concurrency group if an older delivery of the same ref is expanded after a newer
 //! one.
 
-mod support;
-
 use domain::{
     Command, Concurrency, DeliveryId, DeliveryState, Event, EventKind, JobState, NewJob, NewRun, Outcome,
     Release, Reply, RunId, Timestamp,
 };
-use support::{Cluster, MAIN, NODE, REPO, create_token, job, node_facts, push_to_main, run};
+
+use crate::support::{Cluster, MAIN, NODE, REPO, create_token, job, node_facts, push_to_main, run};
 
 fn accept(cluster: &mut Cluster, id: u128) {
     cluster.accept(id, push_to_main());

@@ -1,13 +1,13 @@
 //! Artifacts, logs and their copies in the state.
 
-mod support;
-
 use domain::{
     AddCopies, AttemptId, Blob, BootId, Command, DropCopies, ExpireArtifacts, FreeSlot, JobId, NewJob,
     NodeFacts, NodeId, Outcome, Pack, Place, PutArtifact, Replicas, RerunScope, Retry, RunId, SealLogs,
     SealedLog,
 };
-use support::{Cluster, NODE, START, job, node_facts, rerun, run};
+
+use crate::support;
+use crate::support::{Cluster, NODE, START, job, node_facts, rerun, run};
 
 fn blob(n: u8) -> Blob {
     Blob { digest: [n; 32], size: 10 }

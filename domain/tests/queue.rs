@@ -1,7 +1,5 @@
 //! Examples of the queue's rules: order, shares, limits, placement, reservations and explanations.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,7 +9,9 @@ use domain::{
     PutPolicy, Reason, Release, Reply, RepoGroup, RepoId, Requirements, Reserve, Resources, Retry, RunId,
     Scope, Strategy, Timestamp, Waits,
 };
-use support::{Cluster, NODE, REPO, START, job, run};
+
+use crate::support;
+use crate::support::{Cluster, NODE, REPO, START, job, run};
 
 const OTHER: RepoId = RepoId(2);
 const MINUTE: u64 = 60_000;

@@ -1,12 +1,11 @@
 //! Later commands wait until every node of the cluster has a release that knows them.
 
-mod support;
-
 use domain::{
     Admission, BootId, Command, NodeId, RaiseRelease, Refusal, Release, Reply, RepoId, Reseal, Sealed,
     Timestamp,
 };
-use support::{Cluster, node_facts};
+
+use crate::support::{Cluster, node_facts};
 
 const SECOND: Release = Release { major: 0, minor: 2 };
 

@@ -1,14 +1,13 @@
 //! Which reports are accepted (row 46 of docs/bad-input.md), and clocks that are wrong (row 48).
 
-mod support;
-
 use std::collections::BTreeSet;
 
 use domain::{
     AttemptId, AttemptReport, BootId, Command, Fence, JobId, JobState, NewJob, NodeId, Outcome, Placement,
     Progress, Refusal, Reply, Retry, RunId, Timestamp,
 };
-use support::{Cluster, node_facts, run, submit};
+
+use crate::support::{Cluster, node_facts, run, submit};
 
 const HOUR: u64 = 3_600_000;
 const JOB: JobId = JobId { run: RunId(7), index: 0 };

@@ -1,14 +1,13 @@
 //! Partial reruns, and the queries that announce a rerun or a cancel.
 
-mod support;
-
 use domain::JobState::{Deciding, Finished, Held, Open, Queued, Waiting};
 use domain::Outcome::{Cancelled, Failed, Succeeded, TimedOut};
 use domain::{
     Command, Concurrency, Condition, Event, Hold, JobForm, JobId, JobState, NewJob, NewRun, Reply, RerunJobs,
     RerunScope, RunId, Verdict,
 };
-use support::{Cluster, job, push_to_main, put_environment, rerun, run};
+
+use crate::support::{Cluster, job, push_to_main, put_environment, rerun, run};
 
 const GREEN: JobState = Finished(Succeeded);
 

@@ -1,10 +1,9 @@
 //! Sessions of browsers, and one-time links.
 
-mod support;
-
 use domain::limits::{MAX_SESSIONS_PER_TOKEN, SESSION_MILLIS};
 use domain::{CloseSession, Digest, OpenSession, Reply, Timestamp};
-use support::{Cluster, START, create_token};
+
+use crate::support::{Cluster, START, create_token};
 
 const ANN: u128 = 71;
 const BOB: u128 = 72;

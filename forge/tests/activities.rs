@@ -1,13 +1,12 @@
 //! Tests events that are neither pushes nor pull requests: what each forge sends becomes GitHub's event, with the
 //! ref and commit that GitHub documents for it.
 
-mod support;
-
 use domain::EventKind;
 use forge::{Deliveries, Forge, Rejected};
 use serde_json::{Value, json};
-use support::SHA;
-use support::payloads::{OTHER, ZERO, hub, pull_request, push, sent};
+
+use crate::support::SHA;
+use crate::support::payloads::{OTHER, ZERO, hub, pull_request, push, sent};
 
 /// What becomes of a webhook: the kind, the action, the ref and the commit of its only event.
 fn told(forge: Forge, event: &str, body: &Value) -> Result<(String, String, String, String), Rejected> {

@@ -1,16 +1,15 @@
 //! Tests payloads that this project did not write. Each is either normalised or answered with "no run"; none
 //! is refused or causes a panic. The results are compared with the golden files of the corpus.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use forge::{Commit, Event, Forge, PullRequest, Push, Received, RefChange, Rejected, What};
 use serde_json::Value;
-use support::payloads::places;
-use support::send;
+
+use crate::support::payloads::places;
+use crate::support::send;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

@@ -1,8 +1,6 @@
 //! Tests the webhooks of each forge: recognised by their headers, accepted only with a valid signature, and
 //! read with all their peculiarities.
 
-mod support;
-
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
@@ -10,8 +8,10 @@ use base64::engine::general_purpose::STANDARD;
 use domain::EventKind;
 use forge::{Action, Forge, Rejected, receive};
 use serde_json::{Value, json};
-use support::payloads::{OTHER, only_push, only_request, places, pull_request, push, sent};
-use support::{NOW, SECRET, SHA, headers, hmac, standard};
+
+use crate::support;
+use crate::support::payloads::{OTHER, only_push, only_request, places, pull_request, push, sent};
+use crate::support::{NOW, SECRET, SHA, headers, hmac, standard};
 
 #[test]
 fn every_forge_is_known_by_its_headers_and_its_push_read() -> Result<(), Rejected> {

@@ -1,12 +1,11 @@
 //! Tests genuine and forged webhooks (rows 1, 2, 8, 15 and 22 of docs/bad-input.md).
 
-mod support;
-
 use std::collections::BTreeMap;
 
 use domain::EventKind;
 use forge::{Forge, Received, Rejected, receive};
-use support::{NOW, SECRET, SHA, hmac};
+
+use crate::support::{NOW, SECRET, SHA, hmac};
 
 fn push_body() -> Vec<u8> {
     format!(

@@ -1,11 +1,10 @@
 //! Tests the peculiarities of each forge, and pushes with several refs.
 
-mod support;
-
 use forge::{Action, Event, Forge, Rejected, What, receive};
 use serde_json::{Value, json};
-use support::payloads::{OTHER, ZERO, hub, only_push, only_request, pull_request, push, sent};
-use support::{NOW, SECRET, SHA, headers};
+
+use crate::support::payloads::{OTHER, ZERO, hub, only_push, only_request, pull_request, push, sent};
+use crate::support::{NOW, SECRET, SHA, headers};
 
 #[test]
 fn github_tag_push_contains_the_commit_behind_the_tag() -> Result<(), Rejected> {

@@ -1,5 +1,4 @@
 //! Tests the real binary as the guard of a command, on the host.
-#![allow(clippy::unwrap_used)] // In tests, a panic is the right way to fail.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader};

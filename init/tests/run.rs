@@ -1,5 +1,4 @@
 //! Tests the real binary on the host, with its own control directory. The test gives the orders.
-#![allow(clippy::unwrap_used)] // In tests, a panic is the right way to fail.
 
 use std::fs::OpenOptions;
 use std::io::Write;

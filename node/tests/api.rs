@@ -1,23 +1,18 @@
 //! The API over real sockets, with a single node: rows 1, 6, 9, 11, 15, 25, 51 and 55 of the bad-input list,
 //! and everyday use.
 
-mod openapi_support;
-mod support;
-
-#[allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-mod api {
-    mod events;
-    mod https;
-    mod notifications;
-    mod queue;
-    mod runs;
-}
+mod events;
+mod https;
+mod notifications;
+mod queue;
+mod runs;
 
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use support::{Alone, SECRET, sign};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+use crate::support::{Alone, SECRET, sign};
 
 const PUSH: &str = r#"{"ref":"refs/heads/main","before":"0000000000000000000000000000000000000000",
 "after":"1111111111111111111111111111111111111111","repository":{"full_name":"demo"},

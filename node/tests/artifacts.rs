@@ -1,18 +1,14 @@
 //! Tests the API and the command line on the artifacts of a real node.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-mod openapi_support;
-mod support;
-
 use std::os::unix::fs::MetadataExt;
 
-use openapi_support::Description;
 use reqwest::Method;
 use serde_json::json;
 use storage::blobs::Blobs;
-use support::Alone;
+
+use crate::cli_support;
+use crate::openapi_support::Description;
+use crate::support::Alone;
 
 /// Runs a script in the folder `out`, which is kept. Returns the run's id.
 async fn keeping(script: &str) -> (Alone, Description, String) {

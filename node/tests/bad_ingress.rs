@@ -1,10 +1,6 @@
 //! Bad requests from forges, clients and strangers to the HTTP address: rows 1, 6, 8, 9, 11, 15, 20, 22, 37
 //! and 55 of docs/bad-input.md. After each, nothing is stored and the node answers as before.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -13,8 +9,9 @@ use hmac::{Hmac, KeyInit, Mac};
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use sha2::Sha256;
-use support::{Alone, SECRET, sign, sign_bytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::support::{Alone, SECRET, sign, sign_bytes};
 
 const SHA: &str = "1111111111111111111111111111111111111111";
 

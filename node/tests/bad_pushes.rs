@@ -2,16 +2,13 @@
 //! docs/bad-input.md. What attackers write is only ever data, and a fork runs the workflow of the base
 //! branch.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use std::path::Path;
 
 use fixtures::{GitServer, git};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use support::{Alone, SECRET};
+
+use crate::support::{Alone, SECRET};
 
 /// Prints values from the event, one per line, and lists the working directory.
 const TELLS: &str = "on: [push, pull_request]

@@ -2,17 +2,14 @@
 //! docs/bad-input.md, through a real git server. The run says what is wrong and where, and nothing of it
 //! runs.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use std::io::Write;
 use std::sync::{Arc, Mutex};
 
 use fixtures::GitServer;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use support::{Alone, SECRET, sign};
+
+use crate::support::{Alone, SECRET, sign};
 
 const GOOD: &str = "on: push\njobs:\n  a:\n    runs-on: no-such-node\n    steps:\n      - run: 'true'\n";
 

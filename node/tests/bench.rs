@@ -1,14 +1,10 @@
 //! `troupe bench`: its figures are consistent, and it leaves nothing behind. Speed itself is not tested.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-mod support;
-
-use cli_support::{Done, StandIn, bytes, troupe};
 use node::config::Config;
 use serde_json::{Value, json};
-use support::Alone;
+
+use crate::cli_support::{Done, StandIn, bytes, troupe};
+use crate::support::Alone;
 
 /// A node, a token for the bench, and a directory for measuring the disk.
 struct Bench {

@@ -1,15 +1,11 @@
 //! Lists and removes caches of a repository over the API and the command line.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-mod support;
-
-use cli_support::troupe;
 use domain::{CacheEntry, Command, Reply, RepoName, Timestamp};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use support::Alone;
+
+use crate::cli_support::troupe;
+use crate::support::Alone;
 
 const MAIN: &str = "refs/heads/main";
 

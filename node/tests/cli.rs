@@ -1,13 +1,9 @@
 //! Tests the command line against a single node, and how it prints text from other people.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-mod support;
-
-use cli_support::{Done, RUN, StandIn, ok, problem, run, run_events, stream, troupe, troupe_with};
 use serde_json::{Value, json};
-use support::{Alone, SECRET};
+
+use crate::cli_support::{Done, RUN, StandIn, ok, problem, run, run_events, stream, troupe, troupe_with};
+use crate::support::{Alone, SECRET};
 
 /// A node with a token for the commands.
 struct Shell {

@@ -1,15 +1,12 @@
 //! Tests `troupe artifacts`: it writes only complete files, only in the folder, and overwrites nothing by
 //! accident.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-
 use std::path::Path;
 
-use cli_support::{JOB, StandIn, bytes, ok, problem, run, stream};
 use serde_json::json;
 use sha2::{Digest, Sha256};
+
+use crate::cli_support::{JOB, StandIn, bytes, ok, problem, run, stream};
 
 /// Starts a server whose attempt 2 kept these files, given as (path, kept bytes, sent bytes).
 async fn keeping(files: &'static [(&'static str, &'static [u8], &'static [u8])]) -> StandIn {

@@ -1,17 +1,13 @@
 //! Tests `troupe cluster backup`: what it writes, and when it writes nothing.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-mod support;
-
 use std::fs;
 use std::path::Path;
 
-use cli_support::{Done, StandIn, bytes, stream, troupe};
 use raft_store::TOKEN_FILE;
 use raft_store::backup::Contents;
-use support::Alone;
+
+use crate::cli_support::{Done, StandIn, bytes, stream, troupe};
+use crate::support::Alone;
 
 async fn take(node: &Alone, args: &[&str]) -> Done {
     let token = fs::read_to_string(node.data_dir().join(TOKEN_FILE)).unwrap();

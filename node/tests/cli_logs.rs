@@ -1,14 +1,11 @@
 //! Tests `troupe logs` against a server that drops connections, repeats output and ends early. Each byte must
 //! be written once, in order.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cli_support::{JOB, RUN, StandIn, attempt, bytes, ok, problem, run, run_events, stream, troupe};
 use serde_json::json;
+
+use crate::cli_support::{JOB, RUN, StandIn, attempt, bytes, ok, problem, run, run_events, stream, troupe};
 
 /// Returns an event with output that starts at `begin`, as the API sends it.
 fn output(begin: usize, bytes: &[u8]) -> String {

@@ -1,17 +1,16 @@
 //! Tests the output for people: reasons next to states, sentences next to ids, and no empty tables.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-mod support;
-
 use std::process::Stdio;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cli_support::{JOB, RUN, StandIn, attempt, ok, problem, run, run_events, stream, troupe, troupe_with};
 use serde_json::json;
-use support::Alone;
+
+use crate::cli_support;
+use crate::cli_support::{
+    JOB, RUN, StandIn, attempt, ok, problem, run, run_events, stream, troupe, troupe_with,
+};
+use crate::support::Alone;
 
 const END: &str = "event:end\ndata:\n\n";
 

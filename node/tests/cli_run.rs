@@ -1,8 +1,6 @@
 //! Tests `troupe workflow run` without a Docker engine: errors are reported before anything starts.
 
-mod run_support;
-
-use run_support::{Checkout, done};
+use crate::run_support::{Checkout, done};
 
 const FILE: &str = ".github/workflows/ci.yml";
 const CI: &str = "on:\n  push: {branches: [main]}\njobs:\n  a:\n    runs-on: x\n    steps: [{run: echo a}]\n";

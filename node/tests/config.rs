@@ -1,13 +1,11 @@
 //! The configuration: an up-to-date reference, refused keys and values, overrides, and a node's traits.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 
 use domain::{JobState, Outcome};
 use node::config::{Config, reference};
+
+use crate::support;
 
 fn reference_path() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/reference.toml")

@@ -1,10 +1,6 @@
 //! Jobs that build images, with a Docker engine of their own. `TROUPE_NO_DOCKER=1` skips these tests and says so.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod run_support;
-
-use run_support::{Checkout, done};
+use crate::run_support::{Checkout, done};
 
 const FILE: &str = ".github/workflows/ci.yml";
 

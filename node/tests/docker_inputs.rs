@@ -1,11 +1,7 @@
 //! Workflow files as people write them, with the results that GitHub documents, in containers of this
 //! machine's engine. `TROUPE_NO_DOCKER=1` skips these tests and says so.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod run_support;
-
-use run_support::{Checkout, Done, done};
+use crate::run_support::{Checkout, Done, done};
 
 const FILE: &str = ".github/workflows/ci.yml";
 

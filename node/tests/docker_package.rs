@@ -3,8 +3,6 @@
 //!
 //! `TROUPE_NO_DOCKER=1` skips these tests and says so; without an engine they fail.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

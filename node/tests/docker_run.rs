@@ -1,18 +1,15 @@
 //! `troupe workflow run` with this machine's engine and the image from scripts/base-image.sh.
 //! `TROUPE_NO_DOCKER=1` skips these tests and says so; without an engine they fail.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod run_support;
-
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use run_support::{Checkout, Done, done, read};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+
+use crate::run_support::{Checkout, Done, done, read};
 
 const FILE: &str = ".github/workflows/ci.yml";
 const LABEL: [&str; 2] = ["--label", "ubuntu-latest=troupe/busybox:local"];

@@ -1,15 +1,12 @@
 //! Limits that people must not bypass by changing a workflow file, approving their own runs, or changing the
 //! clone URL. Tested over the API with plain processes.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use domain::Release;
 use fixtures::GitServer;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use support::{Alone, SECRET};
+
+use crate::support::{Alone, SECRET};
 
 const CI: &str = r#"
 on: workflow_dispatch

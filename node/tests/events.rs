@@ -1,13 +1,10 @@
 //! Events that are neither pushes nor pull requests, from the webhook to the run.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use fixtures::{GitServer, git};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use support::{Alone, SECRET};
+
+use crate::support::{Alone, SECRET};
 
 /// A workflow whose jobs never run.
 fn workflow(on: &str) -> String {

@@ -1,14 +1,11 @@
 //! Webhooks of several forges, including one webhook for several refs.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use std::collections::BTreeSet;
 
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use support::{Alone, SECRET, sign, sign_bytes};
+
+use crate::support::{Alone, SECRET, sign, sign_bytes};
 
 const OLD: &str = "2222222222222222222222222222222222222222";
 const NEW: &str = "1111111111111111111111111111111111111111";

@@ -1,12 +1,9 @@
 //! Members and join tokens over HTTP, in a cluster of one node.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use support::Alone;
+
+use crate::support::Alone;
 
 async fn delete(node: &Alone, path: &str) -> (StatusCode, Value) {
     let answer = node.authorized(Method::DELETE, path).send().await.unwrap();

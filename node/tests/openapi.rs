@@ -1,18 +1,14 @@
 //! Compares `/v1/openapi.json` with the node: every described operation exists, no others do, and answers are
 //! as described.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod openapi_support;
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use openapi_support::{Description, METHODS, Operation};
 use reqwest::Method;
 use serde_json::{Value, json};
-use support::Alone;
+
+use crate::openapi_support::{Description, METHODS, Operation};
+use crate::support::Alone;
 
 /// Visits every object within a value, with its JSON pointer.
 fn objects<'a>(value: &'a Value, at: &str, visit: &mut dyn FnMut(&str, &'a serde_json::Map<String, Value>)) {

@@ -1,14 +1,10 @@
 //! Checks that answers about repositories, runs, jobs and tokens match `/v1/openapi.json`.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod openapi_support;
-mod support;
-
-use openapi_support::Description;
 use reqwest::Method;
 use serde_json::{Value, json};
-use support::{Alone, SECRET, sign};
+
+use crate::openapi_support::Description;
+use crate::support::{Alone, SECRET, sign};
 
 /// Nothing listens on this port, so that expansion fails at once and without using the network.
 const NOWHERE: &str = "http://127.0.0.1:1/app.git";

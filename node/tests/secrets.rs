@@ -1,17 +1,14 @@
 //! Secrets and credentials over HTTP: they are stored sealed and never shown. Omitted ones are kept; null
 //! removes them.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod cli_support;
-mod support;
-
 use actors::secrets::kept;
 use domain::{Event, EventKind};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use support::{Alone, SECRET, sign};
 use vault::{Vault, sealed_with};
+
+use crate::cli_support;
+use crate::support::{Alone, SECRET, sign};
 
 const KEY: &str = "-----BEGIN OPENSSH PRIVATE KEY-----\nc2gta2V5\n-----END OPENSSH PRIVATE KEY-----\n";
 

@@ -1,14 +1,11 @@
 //! Settings for workflows, through a real git server and plain processes: variables, environments that need a
 //! review, and retries.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use fixtures::GitServer;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use support::{Alone, SECRET, sign};
+
+use crate::support::{Alone, SECRET, sign};
 
 async fn push(node: &Alone, commit: &str) {
     let body = json!({ "ref": "refs/heads/main", "after": commit, "repository": { "full_name": "demo" },

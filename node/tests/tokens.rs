@@ -1,9 +1,5 @@
 //! Tokens of jobs: those that a GitHub App makes, and what steps can do with them.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -11,7 +7,8 @@ use std::time::Duration;
 use fixtures::{AppServer, GitServer, PrivateGit, SshGit, git};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use support::{Alone, SECRET};
+
+use crate::support::{Alone, SECRET};
 
 const APP: &str = "Iv23liTest";
 /// The token is shown reversed, because the log hides it.

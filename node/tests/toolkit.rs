@@ -1,10 +1,6 @@
 //! Real clients in jobs: GitHub's own toolkit from npm, ccache and sccache. If this machine lacks a program, its
 //! test is skipped and says so.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +9,8 @@ use fixtures::PrivateGit;
 use node::config::Config;
 use reqwest::{Method, StatusCode};
 use serde_json::json;
-use support::{Alone, SECRET};
+
+use crate::support::{Alone, SECRET};
 
 const WORKFLOW: &str = "on: push
 jobs:

@@ -1,13 +1,10 @@
 //! The pages as a browser without JavaScript sees them. tests/chaos/tests/browser.rs uses a real one.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
-
 use fixtures::GitServer;
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Value, json};
-use support::{Alone, SECRET};
+
+use crate::support::{Alone, SECRET};
 
 struct Browser<'a> {
     node: &'a Alone,

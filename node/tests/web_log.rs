@@ -1,11 +1,9 @@
 //! Tests the page of a job without a browser: windows, search, limits and wrong input.
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
-mod support;
 
 use regex::Regex;
 use serde_json::json;
-use support::Alone;
+
+use crate::support::Alone;
 
 /// Somebody who has signed in after a job has run.
 struct Reader {

@@ -1,14 +1,13 @@
 //! Tests what a checkout contains: tags, branches, selected files and old commits.
 
-mod support;
-
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use fixtures::{GitServer, Result, git};
 use sources::{CloneUrl, Sparse};
-use support::Node;
+
+use crate::support::Node;
 
 #[tokio::test]
 async fn tags_and_branches_are_included_as_requested() -> Result {

@@ -1,8 +1,6 @@
 //! Tests what a checkout fetches from other places: submodules, large files and repositories over SSH
 //! (rows 23 to 25 of docs/bad-input.md).
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -13,7 +11,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fixtures::{GitServer, PrivateGit, Result, SshGit, git};
 use sources::{Checkout, CloneUrl, LargeFiles, Submodules};
-use support::{Node, REPO};
+
+use crate::support::{Node, REPO};
 
 impl Node {
     fn submodules(&self, url: &CloneUrl, recursive: bool) -> Submodules {

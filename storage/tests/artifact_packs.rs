@@ -1,7 +1,5 @@
 //! Tests the stored form of artifacts, and zips in both directions.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
 use std::io::{Cursor, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,4 @@
 //! Tests that a log gives the same parts as a file and sealed, and that the index saves reads.
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};

@@ -1,14 +1,13 @@
 //! Counts how many workflow files of well-known projects are accepted, and prints the errors of the others.
 //! Actions of other repositories are not asked for.
 
-mod corpora;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use corpora::corpora;
 use workflow::model::Files;
 use workflow::{directory_of, lint};
+
+use crate::corpora::corpora;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

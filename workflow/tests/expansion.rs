@@ -1,16 +1,15 @@
 //! Creates the jobs of runs from workflows: matrices, conditions, called workflows, actions, inputs and
 //! undecided jobs.
 
-#[path = "expansion/placement.rs"]
 mod placement;
-mod support;
 
 use domain::{Action, Condition, Event, EventKind, GroupSpec, JobForm, NewJob, NewRun, Undecided, Verdict};
-use support::{Ids, Tree, event, job_spec, run_of};
 use workflow::contexts::{Facts, read};
 use workflow::expression::Value;
 use workflow::graph::{Before, Outcome};
 use workflow::{Asked, Occasion, decide};
+
+use crate::support::{Ids, Tree, event, job_spec, run_of};
 
 fn pushed(text: &str, tree: &Tree) -> NewRun {
     let push = Event {

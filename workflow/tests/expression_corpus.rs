@@ -1,15 +1,14 @@
 //! Compares expressions with the values and errors that GitHub's own implementations recorded. All must
 //! agree.
 
-mod corpora;
-
 use std::collections::BTreeMap;
 use std::fs;
 
-use corpora::corpora;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use workflow::expression::{Expression, Kind, NoEnvironment, Object, Options, Scope, Value, evaluate};
+
+use crate::corpora::corpora;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

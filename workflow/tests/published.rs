@@ -1,10 +1,6 @@
 //! Actions and workflows of other repositories: how runs are created with them, and in which order their
 //! parts run.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,13 +8,14 @@ use domain::{
     Action, ActionSource, Event, EventKind, Hook, JobSpec, NewRun, Outcome, Program, Runtime, StepSpec,
     Undecided, Verdict,
 };
-use support::{Ids, Tree, event, job_spec};
 use workflow::contexts::Facts;
 use workflow::expression::{NoEnvironment, Value};
 use workflow::graph::Before;
 use workflow::model::{Files, Pinned};
 use workflow::steps::{Answer, Args, Course, End, Given, Image, Next, Over, What, Written};
 use workflow::{Asked, Occasion, Remote};
+
+use crate::support::{Ids, Tree, event, job_spec};
 
 const COMMIT: &str = "1111111111111111111111111111111111111111";
 

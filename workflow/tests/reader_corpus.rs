@@ -5,19 +5,18 @@
 //! called workflows, and the recorded result as JSON. `skipped-tests.txt` names the cases on which GitHub's
 //! implementations disagree.
 
-mod corpora;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use corpora::corpora;
 use domain::ActionSource;
 use serde_json::Value;
 use workflow::model::{
     Action, Dynamic, Files, Job, Located, Permissions, Pinned, Work, Workflow, check_calls,
 };
 use workflow::{Diagnostic, Kind, Remote, lint, read};
+
+use crate::corpora::corpora;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

@@ -1,9 +1,8 @@
 //! What a job must not contain is refused with its place, as the person who pushed sees it.
 
-mod support;
-
 use domain::EventKind;
-use support::{Tree, event, run_of};
+
+use crate::support::{Tree, event, run_of};
 
 /// A workflow with one job and one step, which have these additional lines.
 fn workflow(job: &str, step: &str) -> String {

@@ -1,7 +1,5 @@
 //! Runs courses of jobs with simulated results of their steps.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
-
 use std::cell::RefCell;
 use std::sync::Arc;
 

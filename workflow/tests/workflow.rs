@@ -1,9 +1,8 @@
 //! Valid and invalid workflow files as people write them (rows 16, 17, 19, 20 and 22 of `docs/bad-input.md`).
 
-mod support;
-
 use domain::{Action, Condition, EventKind, Native, NewJob, NewRun, Resources, Retry};
-use support::{Ids, Tree, event, expand, job_spec, lint, run_of};
+
+use crate::support::{Ids, Tree, event, expand, job_spec, lint, run_of};
 
 const GOOD: &str = r#"name: CI
 on:

@@ -10,8 +10,8 @@ use domain::{
     Requirements,
 };
 
+use super::{ME, first, parts, until_state};
 use crate::support::{Bench, OneCopy, PATIENCE, preempt, preemptible, raise_release, submit, submit_with};
-use crate::{ME, first, parts, until_state};
 
 struct Node {
     copy: Arc<OneCopy>,
@@ -145,9 +145,9 @@ async fn tainted_node_gets_no_job_before_the_cluster_knows_its_taints() {
     let handle = root::start(parts).await.unwrap();
     // The reaper's sweeps give the scheduler time for a wrong plan.
     while handle.desk().live().is_empty() {
-        crate::looked_again(&node.copy).await;
+        super::looked_again(&node.copy).await;
     }
-    crate::looked_again(&node.copy).await;
+    super::looked_again(&node.copy).await;
     raise_release(&node.copy);
     until_state(&node.copy, submit_with(&node.copy, 2, tolerant()), JobState::Running).await;
     assert_eq!(node.copy.state().jobs.get(&plain).unwrap().attempts, 0);

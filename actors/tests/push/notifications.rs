@@ -14,8 +14,8 @@ use serde_json::Value;
 use tokio::task::block_in_place;
 use vault::Vault;
 
+use super::{Node, REPO, accept, expanded, repository, start_on};
 use crate::support::{OneCopy, PATIENCE};
-use crate::{Node, REPO, accept, expanded, repository, start_on};
 
 const PATH: &str = ".github/workflows/ci.yml";
 /// Rare, because the tests start it themselves.

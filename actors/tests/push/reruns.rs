@@ -2,7 +2,7 @@
 
 use domain::{AttemptId, Command, DeliveryId, JobId, Outcome, Reply, RerunJobs, RerunScope, RunId};
 
-use crate::{Node, accept, repository, start};
+use super::{Node, accept, repository, start};
 
 const WORKFLOW: &str = r#"
 on: push

@@ -1,9 +1,8 @@
 //! Shared by tests: a replicated state with a single copy in memory, and work without containers.
-#![allow(
-    dead_code,
-    clippy::unwrap_used,
-    reason = "shared by tests that use parts; a test that cannot go on stops"
-)]
+
+pub mod pair;
+pub mod peers;
+pub mod rig;
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -1,10 +1,4 @@
 //! Two nodes with one replicated state. Tests start attempts on them directly, as processes or in containers.
-#![allow(
-    dead_code,
-    clippy::unwrap_used,
-    reason = "shared by tests that use parts; a test that cannot go on stops"
-)]
-
 use std::collections::BTreeMap;
 use std::process::Command as Process;
 use std::sync::Arc;

@@ -1,11 +1,5 @@
 //! Runs gateways in two processes. ractor's process groups and registry are global to a process, so the other
 //! node is the test's own binary, started again.
-#![allow(
-    dead_code,
-    clippy::unwrap_used,
-    reason = "shared by tests that use parts; a test that cannot go on stops"
-)]
-
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -18,7 +12,7 @@ use links::{Dialer, Identity, Limits, Port, Protocol, ca};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_util::sync::CancellationToken;
 
-use super::support::{OneCopy, PATIENCE};
+use crate::support::{OneCopy, PATIENCE};
 
 pub const A: (NodeId, &str, BootId) = (NodeId(1), "a", BootId(11));
 pub const B: (NodeId, &str, BootId) = (NodeId(2), "b", BootId(22));
@@ -98,8 +92,9 @@ fn node(
     (gateway, child.into_iter().chain([port_child(port)]).collect())
 }
 
-/// Runs the peer, if this process was started as one.
-pub async fn be_peer() {
+/// Runs the other process. Does nothing unless it was started as the peer.
+#[tokio::test]
+async fn peer_process() {
     let Some(dir) = std::env::var_os(PEER_DIR).map(PathBuf::from) else { return };
     let claim = std::env::var(PEER_CLAIM).unwrap();
     let (name, boot) = claim.split_once(' ').unwrap();
@@ -119,7 +114,7 @@ pub async fn be_peer() {
 /// Starts this test's binary again as a node with B's certificate that presents itself as `claim`.
 pub async fn peer(dir: &Path, claim: &str, boot: BootId) -> (tokio::process::Child, String) {
     let mut child = tokio::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "peer_process", "--nocapture"])
+        .args(["--exact", "support::peers::peer_process", "--nocapture"])
         .env(PEER_DIR, dir)
         .env(PEER_CLAIM, format!("{claim} {}", boot.0))
         .stdout(Stdio::piped())

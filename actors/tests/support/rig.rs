@@ -1,10 +1,4 @@
 //! Runs one attempt without a whole node, as processes, in containers or on an executor of the test.
-#![allow(
-    dead_code,
-    clippy::unwrap_used,
-    reason = "shared by tests that use parts; a test that cannot go on stops"
-)]
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command as Process;

@@ -1,7 +1,5 @@
 //! One attempt's directories and an executor on the real engine, with the image that scripts/base-image.sh
 //! builds.
-#![allow(dead_code, reason = "shared by tests that use parts")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::{Command, Output};

@@ -1,7 +1,5 @@
 //! Test support: sends webhooks with the headers and signature of each forge.
 
-#![allow(dead_code, clippy::expect_used, reason = "each test file uses a part of it; a panic is the failure")]
-
 pub mod payloads;
 
 use std::collections::BTreeMap;

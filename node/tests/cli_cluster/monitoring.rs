@@ -7,8 +7,8 @@ use std::process::Command;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::process::Process;
-use crate::shell::assert_has;
+use super::process::Process;
+use super::shell::assert_has;
 
 const ALERTS: &str = include_str!("../../../config/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../config/monitoring/dashboard.json");

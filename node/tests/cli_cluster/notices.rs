@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use super::shell::{Shell, assert_has};
 use crate::cli_support::{StandIn, ok, problem, stream, troupe};
-use crate::shell::{Shell, assert_has};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_are_filtered_and_replayed() {

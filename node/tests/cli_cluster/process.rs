@@ -2,8 +2,8 @@
 
 use std::net::Ipv4Addr;
 
+use super::shell::{assert_has, wait_for};
 use crate::cli_support::{Done, command, finish};
-use crate::shell::{assert_has, wait_for};
 
 pub struct Process {
     _node: tokio::process::Child,

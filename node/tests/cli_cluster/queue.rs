@@ -3,8 +3,8 @@
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 
+use super::shell::{Shell, assert_has};
 use crate::cli_support::{Done, command, finish, troupe_with};
-use crate::shell::{Shell, assert_has};
 
 const EXAMPLE: &str = include_str!("../../../config/queue.toml");
 

@@ -4,8 +4,8 @@ use fixtures::git;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
+use super::shell::{Shell, assert_has};
 use crate::cli_support::{JOB, RUN, StandIn, command, finish, ok, problem, troupe};
-use crate::shell::{Shell, assert_has};
 
 const WORKFLOW: &str = "
 on:

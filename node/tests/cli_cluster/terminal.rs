@@ -6,8 +6,8 @@ use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use super::shell::{Shell, assert_has, wait_for};
 use crate::cli_support::{StandIn, ok, problem};
-use crate::shell::{Shell, assert_has, wait_for};
 
 /// A tmux server of its own, with one window.
 struct Tmux(tempfile::TempDir);

@@ -1,8 +1,5 @@
 //! The `troupe` binary as a child process, and a server that answers it as a test says.
 
-#![allow(dead_code, reason = "each test binary uses its part of this module")]
-#![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
-
 use std::collections::HashMap;
 use std::process::{Output, Stdio};
 use std::sync::{Arc, Mutex};

@@ -7,10 +7,10 @@ use std::time::Duration;
 use fixtures::{FakeForge, PrivateGit, git};
 use serde_json::Value;
 
-use super::cli_support::{Done, troupe_with};
 use super::facts::Facts;
-use super::support::{SECRET, sign};
 use super::{baseline, metrics, shape};
+use crate::cli_support::{Done, troupe_with};
+use crate::support::{SECRET, sign};
 
 /// A job of each kind that people meet: one that waits for approval, and one that says something of the sources.
 const WORKFLOW: &str = "on: [push, workflow_dispatch]\njobs:\n  a:\n    runs-on: linux\n    steps:\n      \

@@ -1,8 +1,5 @@
 //! Reads a node's API description and compares it with the node's answers.
 
-#![allow(dead_code, reason = "each test binary uses its part of this module")]
-#![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
-
 use jsonschema::Validator;
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Map, Value, json};

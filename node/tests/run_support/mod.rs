@@ -1,8 +1,5 @@
 //! A git checkout with workflows, for running `troupe workflow run` in it.
 
-#![allow(dead_code, reason = "each test binary uses its part of this module")]
-#![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 

@@ -1,8 +1,5 @@
 //! Starts nodes in this process, each on its own addresses, for tests of the API.
 
-#![allow(dead_code, reason = "each test binary uses its part of this module")]
-#![allow(clippy::unwrap_used, reason = "helpers of tests: a panic is the failure")]
-
 use hmac::{Hmac, KeyInit, Mac};
 use node::config::Config;
 use node::server::Server;

@@ -16,7 +16,7 @@ use raft_store::backup::{Backup, BackupError, Restored, Taken};
 use raft_store::recovery::RecoverError;
 use raft_store::{Applied, NodeAddress};
 
-use crate::nodes::{Nodes, Result};
+use super::nodes::{Nodes, Result};
 
 const REPO: RepoId = RepoId(1);
 const PUSHED: DeliveryId = DeliveryId(1);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use domain::{NodeId, TokenId};
 use raft_store::{MembersError, Role, Store, Voting};
 
-use crate::nodes::{Nodes, Result};
-use crate::token;
+use super::nodes::{Nodes, Result};
+use super::token;
 
 fn voters(store: &Store) -> usize {
     store.status().voters.len()

@@ -6,8 +6,8 @@ use domain::{Timestamp, TokenId};
 use raft_store::NodeAddress;
 use raft_store::recovery::{RecoverError, Recovery};
 
-use crate::nodes::{Nodes, Result};
-use crate::token;
+use super::nodes::{Nodes, Result};
+use super::token;
 
 const AT: Timestamp = Timestamp(1);
 

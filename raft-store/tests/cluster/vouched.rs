@@ -6,8 +6,8 @@ use std::time::Duration;
 use domain::TokenId;
 use raft_store::{Compaction, Store, Voting};
 
-use crate::nodes::{Nodes, Result};
-use crate::token;
+use super::nodes::{Nodes, Result};
+use super::token;
 
 /// While a member is away, a new node joins, takes its place and leads. Then `tokens` more tokens are
 /// created, and the member returns.

@@ -1,8 +1,6 @@
 //! Follows "Back up and restore" in docs/operations.md step by step, with real processes. Also checks that
 //! files on a node's disk can be read after the node was reseeded with a new id.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

@@ -1,8 +1,6 @@
 //! Uses the pages of three nodes in Chromium, from a push to its failing line and its rerun. Pictures of all pages
 //! are kept in `target/tmp/pages`.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::path::Path;
 
 use chaos::browser::audit::Audit;

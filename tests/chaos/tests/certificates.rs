@@ -1,7 +1,5 @@
 //! Replaces all certificates of a running cluster, and its CA. No submit fails and no node is restarted.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

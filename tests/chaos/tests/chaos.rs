@@ -1,8 +1,6 @@
 //! Short runs of the chaos suite, each with some of the fault classes. `scripts/chaos.sh` runs it for longer
 //! (docs/chaos.md).
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::path::Path;
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! Nodes with wrong wall clocks (row 48 of docs/bad-input.md).
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::cluster::{Cluster, Plan};
 use chaos::push::{Webhook, register, run_of};
 use chaos::until;

@@ -2,8 +2,6 @@
 //! per address and in total, and closes the rest. The leader stays leader and jobs keep running, even if the
 //! node starts with a low limit of open files.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -1,7 +1,5 @@
 //! Copies of output under single faults: damage, full disks, lost and draining nodes, a bucket that fails.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::client::Client;
 use chaos::cluster::{Cluster, Plan};
 use chaos::faults::MIN_FREE_MIB;

@@ -1,7 +1,5 @@
 //! A node refuses to start when a byte of its log has changed. One command turns it into a new node.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 
 use chaos::cluster::{Cluster, Plan, text};

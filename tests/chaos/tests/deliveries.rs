@@ -1,8 +1,6 @@
 //! Webhooks sent to several nodes (row 3 of docs/bad-input.md), without a quorum (row 11), and while the git
 //! server is down.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::cluster::Cluster;
 use chaos::push::{Webhook, register, run_of};
 use chaos::until;

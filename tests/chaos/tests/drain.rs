@@ -1,7 +1,5 @@
 //! Draining nodes with and without a deadline, and nodes that are asked to stop.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

@@ -1,7 +1,5 @@
 //! A node that starts before its Docker engine, as after a reboot of the machine.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::os::unix::fs::symlink;
 
 use chaos::cluster::{Cluster, Plan};

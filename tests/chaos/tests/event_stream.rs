@@ -1,7 +1,5 @@
 //! A client of `/v1/events` moves between nodes without losing or repeating an event.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::cluster::{Cluster, Plan};
 use chaos::node::Node;
 use chaos::until;

@@ -1,8 +1,6 @@
 //! Kills the leader during a build. The build continues in the same container, ends once, and has a complete
 //! log. The limits of the queue hold under the next leader.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fmt::Write as _;
 
 use chaos::cluster::{Cluster, IMAGE};

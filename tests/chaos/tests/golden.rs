@@ -1,7 +1,5 @@
 //! Opens the data that a released build stored, and checks that its cluster continues to work.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::time::Duration;
 
 use chaos::client::Client;

@@ -1,7 +1,5 @@
 //! Planned changes of the leader while clients submit jobs. The leader hands over first, and no submit fails.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 
 use chaos::cluster::{Cluster, Plan};

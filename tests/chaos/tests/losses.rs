@@ -1,8 +1,6 @@
 //! Nodes that are destroyed with their disks. The program `losses` does it more often, and checks the age of lost
 //! lines (docs/chaos.md).
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::losses::Losses;
 use fixtures::BucketServer;
 

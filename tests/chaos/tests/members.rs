@@ -1,7 +1,5 @@
 //! Machines that join with a token, lose their data, are removed, or die.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

@@ -1,8 +1,6 @@
 //! Stopped processes and network partitions, in one direction or both (row 49 of docs/bad-input.md). The
 //! majority continues, the minority acknowledges nothing that could be lost, and afterwards all nodes agree.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::cluster::{Cluster, Plan};
 use chaos::node::Node;
 use chaos::submits::Submits;

@@ -1,8 +1,6 @@
 //! Pauses a build. Its container stays paused even if the leader changes, and continues when the run is
 //! resumed.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::cluster::Cluster;
 use chaos::containers::{Docker, Watch};
 use chaos::follower::Follower;

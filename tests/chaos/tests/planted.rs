@@ -1,8 +1,6 @@
 //! Bugs that can be planted (faults/src/lib.rs) have the intended effect: it is visible from outside, and
 //! absent without the bug.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::process::Command;
 
 use chaos::cluster::{Cluster, Plan};

@@ -1,7 +1,5 @@
 //! Scrapes three nodes with a real Prometheus and checks their metrics with its linter.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};

@@ -1,7 +1,5 @@
 //! Checks that answers are up to date: about new runs, about silent nodes, and about the leader.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::cluster::{Cluster, Plan};
 use chaos::until;
 use reqwest::{Method, StatusCode};

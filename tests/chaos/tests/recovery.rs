@@ -1,7 +1,5 @@
 //! Follows "A majority is lost for good" in docs/operations.md step by step, with real processes.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 
 use chaos::cluster::{Cluster, Plan, text};

@@ -1,8 +1,6 @@
 //! Kills every process at once and starts all again. Runs, logs and artifacts are unchanged, and a running
 //! build continues.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use chaos::cluster::Cluster;
 use chaos::containers::Watch;
 use chaos::follower::Follower;

@@ -1,8 +1,6 @@
 //! Saturates the bulk links from the leader to both followers. Raft's heartbeats use separate connections, so
 //! no node may start an election. Prints the measured times, but asserts only that there was no election.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,8 +1,6 @@
 //! A disk that takes a second for each sync (row 49 of docs/bad-input.md). The node logs a warning, clients
 //! do not wait if there is a quorum without it, and nothing is lost.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::time::Duration;
 

@@ -1,8 +1,6 @@
 //! A private repository, from the push to its commit statuses, while the leader dies; first with a wrong
 //! token. Tokens must not appear in any log or file of a node.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,6 @@
 //! Panics of actors, and processes that die at each stage of an attempt. The faults are injected into a
 //! special binary.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;

@@ -1,7 +1,5 @@
 //! Tokens' secrets are known only to the node that created or checked them (row 54 of docs/bad-input.md).
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -2,8 +2,6 @@
 //! release one at a time under load, and one is downgraded again. At every step all nodes work together,
 //! builds continue in their containers, and no acknowledged submit is lost.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::path::PathBuf;
 
 use chaos::cluster::{Cluster, Plan};

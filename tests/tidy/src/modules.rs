@@ -1,4 +1,4 @@
-//! Every module must say what it is for, and must not be too long.
+//! Every module must say what it is for, and must not be too long. Every file of tests must run.
 
 use crate::source::{code_only, without_tests};
 use crate::tree::File;
@@ -38,9 +38,31 @@ pub fn size(file: &File) -> Vec<Violation> {
     vec![Violation::new(&file.path, 0, what)]
 }
 
+/// Where `tests/main.rs` exists, cargo does not find the files beside it. One that it does not list would never run.
+pub fn unlisted_tests(files: &[File]) -> Vec<Violation> {
+    let unlisted = |file: &File| {
+        let path = file.path.strip_suffix("/mod.rs").or_else(|| file.path.strip_suffix(".rs"))?;
+        let (folder, name) = path.rsplit_once('/').filter(|(folder, _)| folder.ends_with("/tests"))?;
+        let main = files.iter().find(|other| other.path == format!("{folder}/main.rs"))?;
+        let line = format!("mod {name};");
+        (name != "main" && !main.text.lines().any(|other| other == line))
+            .then(|| Violation::new(&file.path, 0, format!("never runs: add `{line}` to {}", main.path)))
+    };
+    files.iter().filter_map(unlisted).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn test_file_that_main_does_not_list_is_reported() {
+        let with = |path| {
+            unlisted_tests(&[File::sample("a/tests/main.rs", "mod b;\n"), File::sample(path, "")]).len()
+        };
+        assert_eq!([with("a/tests/c.rs"), with("a/tests/c/mod.rs")], [1, 1]);
+        assert_eq!([with("a/tests/b.rs"), with("a/tests/b/c.rs"), with("other/tests/c.rs")], [0, 0, 0]);
+    }
 
     #[test]
     fn module_without_a_description_is_reported() {

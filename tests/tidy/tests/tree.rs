@@ -25,6 +25,11 @@ fn files_are_short() {
 }
 
 #[test]
+fn every_file_of_tests_runs() {
+    check(modules::unlisted_tests);
+}
+
+#[test]
 fn crates_use_only_what_they_may() {
     check_each(boundaries::never);
 }

@@ -3,8 +3,8 @@
 use domain::{EventKind, Requirements, Verdict};
 use workflow::graph::Outcome;
 
+use super::{decided, job, pushed};
 use crate::support::{Tree, event, lint, run_of};
-use crate::{decided, job, pushed};
 
 /// The job `b` has these keys in `x-troupe`, from line 5, column 7. `more` is another key of it.
 fn file(keys: &str, more: &str) -> String {

@@ -1,7 +1,5 @@
 //! Helpers that expand workflows in tests: without other files or known changes, and with specifications as
 //! JSON.
-#![allow(dead_code, reason = "each test uses some of it")]
-
 use std::cell::Cell;
 use std::collections::BTreeMap;
 

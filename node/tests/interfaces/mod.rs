@@ -1,12 +1,8 @@
 //! What a release offered to programs is offered still: `released/README.md` says how this is compared.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
 mod api;
 mod baseline;
 mod cli;
-#[path = "../cli_support/mod.rs"]
-mod cli_support;
 mod comparison;
 mod config;
 mod facts;
@@ -14,6 +10,4 @@ mod live;
 mod metrics;
 mod plan;
 mod shape;
-#[path = "../support/mod.rs"]
-mod support;
 mod workflows;

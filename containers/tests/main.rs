@@ -1,0 +1,8 @@
+//! The crate's tests, in one binary: each further binary would compile and link the same code again.
+
+mod container;
+mod docker_beside;
+mod docker_engine;
+mod docker_executor;
+mod docker_images;
+mod docker_stub;

@@ -1,0 +1,35 @@
+//! The crate's tests, in one binary: each further binary would compile and link the same code again.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod backup;
+mod browser;
+mod certificates;
+mod chaos;
+mod clocks;
+mod connections;
+mod copies;
+mod damage;
+mod deliveries;
+mod drain;
+mod engine;
+mod event_stream;
+mod failover;
+mod golden;
+mod hand_over;
+mod losses;
+mod members;
+mod partitions;
+mod pausing;
+mod planted;
+mod prometheus;
+mod reads;
+mod recovery;
+mod restart;
+mod saturation;
+mod slow_disk;
+mod space;
+mod statuses;
+mod supervision;
+mod tokens;
+mod upgrade;

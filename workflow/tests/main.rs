@@ -1,0 +1,17 @@
+//! The crate's tests, in one binary: each further binary would compile and link the same code again.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod acceptance;
+mod corpora;
+mod expansion;
+mod expression_corpus;
+mod expressions;
+mod plan;
+mod published;
+mod reader;
+mod reader_corpus;
+mod refused;
+mod steps;
+mod support;
+mod workflow;
