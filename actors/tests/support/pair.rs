@@ -65,9 +65,9 @@ pub struct Running {
     pub given: Given,
     pub cancel: CancellationToken,
     pub kill: CancellationToken,
-    pub lease: watch::Sender<Option<Instant>>,
     pub told: watch::Receiver<Told>,
-    paused: watch::Sender<bool>,
+    /// The lease and the pause. The attempt must not see their senders go.
+    _senders: (watch::Sender<Option<Instant>>, watch::Sender<bool>),
     lives: JoinSet<Finished>,
 }
 
@@ -246,7 +246,7 @@ impl Pair {
         };
         let mut lives = JoinSet::new();
         lives.spawn(self.nodes[given.node].work.run(task));
-        Running { given, cancel, kill, lease, told, paused, lives }
+        Running { given, cancel, kill, told, _senders: (lease, paused), lives }
     }
 
     /// Runs a job to its end and reports that. Returns the result and the log.
