@@ -18,8 +18,11 @@ impl Applying<'_> {
             ));
         }
         let (mut placed, mut refused) = (0, Vec::new());
-        for placement in placements {
-            let tenant = self.state.tenant(self.state.repo_of(placement.job.run));
+        // Each run is a cache miss. In a loop of their own, the processor waits for several at once.
+        let repos: Vec<_> =
+            placements.iter().map(|placement| self.state.repo_of(placement.job.run)).collect();
+        for (placement, repo) in placements.iter().zip(repos) {
+            let tenant = self.state.tenant(repo);
             match self.check(placement, &tenant) {
                 Ok(()) => {
                     self.place_one(placement, &tenant);

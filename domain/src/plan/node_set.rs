@@ -1,6 +1,8 @@
 //! A set of nodes, with one bit for each. 5,000 nodes take 79 words, so intersecting two sets costs about as much
 //! as one search in a tree.
 
+const BLOCK: usize = 8;
+
 /// Contains positions in [`super::Nodes`].
 #[derive(Debug, Clone, Default)]
 pub(super) struct NodeSet(Vec<u64>);
@@ -13,14 +15,14 @@ impl NodeSet {
     #[inline]
     pub(super) fn set(&mut self, at: usize, is_member: bool) {
         if self.0.len() <= at / 64 {
-            self.0.resize(at / 64 + 1, 0);
+            self.0.resize((at / 64 + 1).next_multiple_of(BLOCK), 0);
         }
         let word = &mut self.0[at / 64];
         *word = *word & !(1 << (at % 64)) | u64::from(is_member) << (at % 64);
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.iter().all(|word| *word == 0)
+        self.first_common(self).is_none()
     }
 
     pub(super) fn clear(&mut self) {
@@ -41,8 +43,13 @@ impl NodeSet {
 
     /// The lowest position that both sets contain.
     pub(super) fn first_common(&self, other: &Self) -> Option<usize> {
-        let (index, word) =
-            self.0.iter().zip(&other.0).map(|(a, b)| a & b).enumerate().find(|(_, word)| *word != 0)?;
+        // Most words have nothing in common. Blocks of them are tested with vector instructions.
+        let blocks = self.0.as_chunks::<BLOCK>().0.iter().zip(other.0.as_chunks::<BLOCK>().0);
+        let is_apart =
+            |(a, b): &(&[u64; BLOCK], &[u64; BLOCK])| (0..BLOCK).fold(0, |all, n| all | a[n] & b[n]) == 0;
+        let from = BLOCK * blocks.take_while(is_apart).count();
+        let words = self.0[from..].iter().zip(&other.0[from..]).map(|(a, b)| a & b);
+        let (index, word) = (from..).zip(words).find(|(_, word)| *word != 0)?;
         Some(index * 64 + word.trailing_zeros() as usize)
     }
 

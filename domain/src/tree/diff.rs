@@ -8,22 +8,30 @@ use super::{Node, Tree};
 impl<K: Ord + Clone, V: Clone + PartialEq> Tree<K, V> {
     /// Calls `found` with each key whose value differs from that in `old`, and with the old and the new value.
     pub(crate) fn changes_since(&self, old: &Self, mut found: impl FnMut(&K, Option<&V>, Option<&V>)) {
-        if std::sync::Arc::ptr_eq(&self.root, &old.root) {
+        if self.root.is_shared_with(&old.root) {
             return;
         }
         let (mut old, mut new) = (Walk::of(old), Walk::of(self));
         loop {
-            if old.node().zip(new.node()).is_some_and(|(old, new)| std::ptr::eq(old, new)) {
-                old.nodes.pop();
-                new.nodes.pop();
-                continue;
-            }
-            let order = match (old.key(), new.key()) {
-                (None, None) => return,
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-                // The higher node may begin with the lower one, so it is opened first.
-                (Some(a), Some(b)) => a.cmp(b).then(new.height().cmp(&old.height())),
+            let meet =
+                || old.nodes.last().zip(new.nodes.last()).is_some_and(|(a, b)| a.0.is_shared_with(b.0));
+            let order = match (old.entries.first(), new.entries.first()) {
+                (Some((a, _)), Some((b, _))) => a.cmp(b),
+                (None, None) if meet() => {
+                    old.nodes.pop();
+                    new.nodes.pop();
+                    continue;
+                }
+                // The open leaf ends before the shared node, so there is no need to look into that.
+                (Some(_), None) if meet() => Ordering::Less,
+                (None, Some(_)) if meet() => Ordering::Greater,
+                _ => match (old.key(), new.key()) {
+                    (None, None) => return,
+                    (Some(_), None) => Ordering::Less,
+                    (None, Some(_)) => Ordering::Greater,
+                    // The higher node may begin with the lower one, so it is opened first.
+                    (Some(a), Some(b)) => a.cmp(b).then(new.height().cmp(&old.height())),
+                },
             };
             let before = if order.is_le() { old.step() } else { None };
             let after = if order.is_ge() { new.step() } else { None };
@@ -45,16 +53,11 @@ struct Walk<'a, K, V> {
 
 impl<'a, K: Ord + Clone, V: Clone> Walk<'a, K, V> {
     fn of(tree: &'a Tree<K, V>) -> Self {
-        let path = std::iter::successors(Some(&*tree.root), |node| match node {
+        let path = std::iter::successors(Some(&tree.root), |node| match node {
             Node::Leaf(_) => None,
-            Node::Branch(children) => children.first().map(|(_, child)| &**child),
+            Node::Branch(children) => children.first().map(|(_, child)| child),
         });
         Self { entries: &[], nodes: vec![(&tree.root, path.count())] }
-    }
-
-    /// The next node, unless an entry comes first.
-    fn node(&self) -> Option<&'a Node<K, V>> {
-        self.nodes.last().filter(|_| self.entries.is_empty()).map(|(node, _)| *node)
     }
 
     /// The height of what comes next. Entries have the height 0.
@@ -78,7 +81,7 @@ impl<'a, K: Ord + Clone, V: Clone> Walk<'a, K, V> {
         match self.nodes.pop()? {
             (Node::Leaf(entries), _) => self.entries = entries,
             (Node::Branch(children), height) => {
-                self.nodes.extend(children.iter().rev().map(|(_, child)| (&**child, height - 1)));
+                self.nodes.extend(children.iter().rev().map(|(_, child)| (child, height - 1)));
             }
         }
         None
