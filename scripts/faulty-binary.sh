@@ -7,9 +7,8 @@
 # With --unchecked the binary does not check its state's invariants, like an optimized build. Bugs then show
 # only in what the nodes do.
 #
-# The binary has the feature `test-faults`. It has its own target directory, so that it never replaces the
-# normal binary. It reuses the libraries compiled for the tests. Cargo decides whether anything must be
-# rebuilt.
+# The dependencies of the tests turn on the feature `test-faults`, so after a build of the tests only --unchecked
+# compiles anything. The binary has its own target directory, so that `cargo build -p node` never replaces it.
 #
 # Environment:
 #   CARGO_TARGET_DIR   as for cargo
@@ -38,7 +37,7 @@ readonly TARGET FAULTY OPTIONS
 
 main() {
     find_rust
-    build_troupe "$TARGET" "$FAULTY" --features node/test-faults "${OPTIONS[@]}" >&2
+    build_troupe "$TARGET" "$FAULTY" "${OPTIONS[@]}" >&2
     printf '%s\n' "$FAULTY/debug/troupe"
 }
 

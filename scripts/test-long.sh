@@ -13,9 +13,9 @@ seeds=${2:-1000}
 echo "== $kills kills"
 TROUPE_CRASH_KILLS=$kills cargo test -p crash killed:: -- --nocapture
 echo "== $((seeds * 10)) histories of the state machine"
-TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain --test simulation -- --nocapture
+TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain simulation:: -- --nocapture
 echo "== $((seeds * 10)) histories of the scheduler"
-TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain --test scheduling -- --nocapture --test-threads 1
+TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain scheduling:: -- --nocapture --test-threads 1
 echo "== $seeds seeds"
 cargo run -p simulation --release -- --seeds "$seeds"
 echo "== planted bugs, each within 200 seeds"

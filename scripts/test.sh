@@ -77,9 +77,6 @@ cache_libraries() { scripts/library-cache.sh keep || say "continuing without cac
 # commit.
 build_released() { scripts/released-binary.sh c35efc2cc1506ec44ffb6b003d674fc90f920abc || [[ $? -eq 3 ]]; }
 
-# Used by the tests that inject faults.
-build_faulty() { scripts/faulty-binary.sh; }
-
 bring_docker_up() { scripts/docker-up.sh && scripts/base-image.sh busybox engine registry; }
 
 build() { cargo nextest run --workspace --profile ci --no-run "$@"; }
@@ -106,7 +103,6 @@ main() {
     phase "use cached libraries" take_cached_libraries
     phase "build the tests" build "$@"
     phase "build released binary" build_released
-    phase "build faulty binary" build_faulty
     phase "cache the libraries" cache_libraries
     phase "run the tests" run "$@"
     PHASE=finished

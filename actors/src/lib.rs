@@ -24,5 +24,4 @@ pub mod supervisor;
 
 pub use raft_store::replica;
 
-#[cfg(feature = "test-faults")]
 pub use faults::plant as plant_faults;

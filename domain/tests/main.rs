@@ -17,5 +17,7 @@ mod queue;
 mod release;
 mod reports;
 mod reruns;
+mod scheduling;
 mod sessions;
+mod simulation;
 mod support;

@@ -1,5 +1,5 @@
-//! Fault injection for tests/chaos. It exists only with the feature `test-faults`, which no released binary
-//! has. Without the feature, nothing of it remains in the compiled code.
+//! Fault injection for tests/chaos. It exists only with the feature `test-faults`, which only builds with the
+//! dependencies of tests have. Without the feature, nothing of it remains in the compiled code.
 //!
 //! With the feature, a process reads the variable `TROUPE_TEST_FAULT`: faults separated by commas, or `@` and
 //! the name of a file with such a list. The file is read again at each point, so a test can change the faults
@@ -69,8 +69,8 @@ pub enum Bug {
 }
 
 /// Switches on the bugs in the state machine. Call this before it applies anything.
-#[cfg(feature = "test-faults")]
 pub fn plant() {
+    #[cfg(feature = "test-faults")]
     domain::plant_bugs(is(Bug::NoFenceCheck), is(Bug::DoubleReport));
 }
 
@@ -246,6 +246,9 @@ mod planted {
 
     /// The caller waits at this point, next to its other events.
     pub async fn near(point: Point) -> Infallible {
+        if std::env::var_os(VARIABLE).is_none() {
+            return std::future::pending().await;
+        }
         loop {
             if let Some(time) = inject(point) {
                 // Block the whole task, so that everything it waits for stops, too.

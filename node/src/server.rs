@@ -137,7 +137,6 @@ impl Server {
         let (vault, https, mailer) = (vault(config)?, https(config)?, mailer(config)?);
         let lock = lock(&config.node.data_dir)?;
         // Must happen before the store applies anything.
-        #[cfg(feature = "test-faults")]
         actors::plant_faults();
         let node = raft_store::identity::load_or_create(&LocalDisk, &config.node.data_dir)?;
         // Bind before opening the store, so that a busy port is reported before anything has started.

@@ -40,7 +40,7 @@ library_files() {
         cd "$1/debug" || exit
         find .fingerprint build -mindepth 1 -maxdepth 1 -type d
         # Include each library's .d file, which lists its sources.
-        find deps -maxdepth 1 -regex 'deps/lib.*\.\(rlib\|rmeta\|so\)' | sed 'p; s|^deps/lib\(.*\)\.[a-z]*$|deps/\1.d|'
+        find deps -maxdepth 1 -regex 'deps/lib.*\.\(rlib\|rmeta\|so\|a\)' | sed 'p; s|^deps/lib\(.*\)\.[a-z]*$|deps/\1.d|'
     ) | grep -Ev "$own" | sort -u
 }
 

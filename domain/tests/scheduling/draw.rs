@@ -10,7 +10,7 @@ use domain::{
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::oracle::{EXPRESSIONS, GPU};
+use crate::scheduling::oracle::{EXPRESSIONS, GPU};
 use crate::support::node_facts;
 
 pub const REPOS: [&str; 4] = ["acme/web", "acme/api", "solo/one", "solo/two"];

@@ -2,10 +2,10 @@
 
 use domain::Policy;
 
-use crate::draw::{Draw, plain_node};
-use crate::log::Log;
-use crate::steady::{Steady, Stream};
-use crate::{HOUR, MINUTE, for_seeds};
+use crate::scheduling::draw::{Draw, plain_node};
+use crate::scheduling::log::Log;
+use crate::scheduling::steady::{Steady, Stream};
+use crate::scheduling::{HOUR, MINUTE, for_seeds};
 
 const NODE_CPUS: u32 = 8;
 const LARGEST: u32 = 4;

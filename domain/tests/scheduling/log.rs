@@ -8,8 +8,8 @@ use domain::{
     RepoId, RunId, Timestamp,
 };
 
-use crate::oracle::Oracle;
-use crate::seen::{Fact, Seen};
+use crate::scheduling::oracle::Oracle;
+use crate::scheduling::seen::{Fact, Seen};
 use crate::support::{START, accept_for, expanded, run};
 
 #[derive(Default)]

@@ -12,8 +12,6 @@ mod reservations;
 mod seen;
 mod starvation;
 mod steady;
-#[path = "../support/mod.rs"]
-mod support;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -8,7 +8,7 @@ use domain::{
     Reserve,
 };
 
-use crate::draw::plain_node;
+use crate::scheduling::draw::plain_node;
 use crate::support::{Cluster, NODE, job, run, submit};
 
 const URGENT: u128 = 100;

@@ -3,10 +3,10 @@
 use domain::limits::OUT_OF_TURN_MILLIS;
 use domain::{Labels, NodeFacts, Policy};
 
-use crate::draw::{Draw, plain_node};
-use crate::log::Log;
-use crate::steady::{Steady, Stream};
-use crate::{MINUTE, for_seeds};
+use crate::scheduling::draw::{Draw, plain_node};
+use crate::scheduling::log::Log;
+use crate::scheduling::steady::{Steady, Stream};
+use crate::scheduling::{MINUTE, for_seeds};
 
 const LONGEST: u64 = 15 * MINUTE;
 const SCARCE: &str = "scarce";

@@ -8,8 +8,8 @@ use domain::{
     PutPolicy, RaiseRelease, Release, RepoId, Resources, RunId,
 };
 
-use crate::draw::Draw;
-use crate::log::Log;
+use crate::scheduling::draw::Draw;
+use crate::scheduling::log::Log;
 use crate::support::put_named_repo;
 
 #[derive(Debug, Clone, Default)]

@@ -11,8 +11,6 @@
 mod moves;
 mod observer;
 mod seen;
-#[path = "../support/mod.rs"]
-mod support;
 mod world;
 
 use moves::{Move, moves_of_seed};

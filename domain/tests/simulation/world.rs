@@ -18,9 +18,9 @@ use domain::{
     Placement, Progress, Refusal, Reply, Resources, RunId, SpecBytes, Timestamp, TokenId,
 };
 
-use crate::moves::{Kind, Move};
-use crate::observer::Observer;
-use crate::seen::Seen;
+use crate::simulation::moves::{Kind, Move};
+use crate::simulation::observer::Observer;
+use crate::simulation::seen::Seen;
 use crate::support::{REPO, accept, expanded, node_facts, put_repo};
 
 const NODES: u64 = 3;

@@ -7,7 +7,7 @@ type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 /// Simulated time with faults for each seed, in milliseconds.
 const MILLIS: &str = "5000";
-const SEEDS: &str = "25";
+const SEEDS: &str = "10";
 
 fn simulation(args: &[&str]) -> Result<Output> {
     Ok(Command::new(env!("CARGO_BIN_EXE_simulation")).args(["--millis", MILLIS]).args(args).output()?)

@@ -8,8 +8,8 @@ use domain::{ClusterState, JobId, LogIndex, Scope};
 
 use super::rules::{GPU, job, limits_of, scopes_of, suits};
 use super::{Oracle, active_jobs, count_of, count_within};
-use crate::HOUR;
-use crate::seen::{Fact, Seen};
+use crate::scheduling::HOUR;
+use crate::scheduling::seen::{Fact, Seen};
 
 fn judge_count(count: u32, limit: Option<u32>, at_limit: Fact, seen: &mut Seen) {
     assert!(limit.is_none_or(|limit| count <= limit), "{count} exceeds {limit:?} ({at_limit:?})");

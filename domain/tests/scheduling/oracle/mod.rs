@@ -12,7 +12,7 @@ use domain::{ClusterState, Fence, Job, JobId, JobState, LogIndex, NodeId, Scope,
 pub use rules::{EXPRESSIONS, GPU, suits};
 use rules::{Room, scopes_of};
 
-use crate::MINUTE;
+use crate::scheduling::MINUTE;
 
 #[derive(Default)]
 pub struct Oracle {

@@ -6,7 +6,7 @@ use domain::{Absence, ClusterState, JobId, JobState, NodeId, Plan, Reason, Scope
 
 use super::rules::{Room, job, limits_of, scopes_of, share_of, suits, turn_of};
 use super::{Census, Oracle, count_of};
-use crate::seen::{Fact, Seen};
+use crate::scheduling::seen::{Fact, Seen};
 
 /// With more pairs of a waiting job and a node than this, only a sample of the jobs is judged.
 const MOST_PAIRS: usize = 20_000;

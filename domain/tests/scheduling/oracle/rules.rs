@@ -4,7 +4,7 @@ use std::array;
 
 use domain::{ClusterState, Job, JobId, Limits, NodeId, NodeTraits, Run, Scope};
 
-use crate::SECOND;
+use crate::scheduling::SECOND;
 
 /// The only kind of device.
 pub const GPU: &str = "gpu";

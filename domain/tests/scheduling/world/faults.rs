@@ -4,10 +4,10 @@ use domain::limits::MAX_JOBS_PER_RUN;
 use domain::{AnnounceContents, CacheEntry, Command, NewJob, NodeId, PutPolicy, RepoId};
 
 use super::{LEASE, World};
-use crate::draw::REPOS;
-use crate::seen::Fact;
+use crate::scheduling::draw::REPOS;
+use crate::scheduling::seen::Fact;
+use crate::scheduling::{HOUR, SECOND};
 use crate::support::{MAIN, put_named_repo, run, submit};
-use crate::{HOUR, SECOND};
 
 impl World {
     fn new_job(&mut self, index: u16) -> NewJob {

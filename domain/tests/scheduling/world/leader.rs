@@ -6,8 +6,8 @@ use std::time::Duration;
 use domain::{BootId, Command, Correction, Effect, LeaseTable, LogIndex, NodeId, Plan, Planner, Unheld};
 
 use super::{Event, INTERVAL, LEASE, World};
-use crate::SECOND;
-use crate::seen::Fact;
+use crate::scheduling::SECOND;
+use crate::scheduling::seen::Fact;
 
 const ACKNOWLEDGE: Duration = Duration::from_secs(10);
 

@@ -13,11 +13,11 @@ use domain::{
 use leader::Leader;
 use runner::Runner;
 
-use crate::draw::{Draw, REPOS};
-use crate::log::Log;
-use crate::oracle::suits;
+use crate::scheduling::draw::{Draw, REPOS};
+use crate::scheduling::log::Log;
+use crate::scheduling::oracle::suits;
+use crate::scheduling::{HOUR, MINUTE, SECOND};
 use crate::support::put_named_repo;
-use crate::{HOUR, MINUTE, SECOND};
 
 const LEASE: u64 = 45 * SECOND;
 /// Between heartbeats, and between the leader's comparisons.

@@ -9,8 +9,8 @@ use domain::{
 };
 
 use super::{Event, INTERVAL, World};
-use crate::seen::Fact;
-use crate::{MINUTE, SECOND};
+use crate::scheduling::seen::Fact;
+use crate::scheduling::{MINUTE, SECOND};
 
 pub struct Runner {
     pub facts: NodeFacts,
