@@ -1,5 +1,5 @@
-//! Fault injection for tests/chaos. It exists only with the feature `test-faults`, which only builds with the
-//! dependencies of tests have. Without the feature, nothing of it remains in the compiled code.
+//! Fault injection for tests/chaos. It exists only with the feature `test-faults`, which the tests of `node`
+//! turn on. No released binary has it. Without the feature, nothing of it remains in the compiled code.
 //!
 //! With the feature, a process reads the variable `TROUPE_TEST_FAULT`: faults separated by commas, or `@` and
 //! the name of a file with such a list. The file is read again at each point, so a test can change the faults

@@ -1,6 +1,7 @@
 //! A set of nodes, with one bit for each. 5,000 nodes take 79 words, so intersecting two sets costs about as much
 //! as one search in a tree.
 
+/// The words of a cache line. Sets grow by this many.
 const BLOCK: usize = 8;
 
 /// Contains positions in [`super::Nodes`].

@@ -1,6 +1,6 @@
 //! A cluster whose invariants are checked after each command, and the commands that many tests need.
 
-#![allow(dead_code, reason = "each test file uses a part of it")]
+#![allow(dead_code, reason = "the planner's benchmark uses only a part of it")]
 
 use std::sync::Arc;
 
