@@ -33,16 +33,6 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    /// Whether this is a full leaf whose keys are all below `key`.
-    fn is_full_below(&self, key: &K) -> bool {
-        match self {
-            Node::Leaf(records) => {
-                records.len() >= WIDTH && records.last().is_some_and(|(last, _)| last < key)
-            }
-            Node::Branch(_) => false,
-        }
-    }
-
     /// The lower bound under which the parent stores this node.
     pub(super) fn bound(&self) -> Option<K> {
         match self {
@@ -94,18 +84,9 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                 }
             },
             Node::Branch(children) => {
-                let mut at = children.child(&key);
+                let at = children.child(&key);
                 let own = children.unshared();
-                // The key belongs between a full leaf and one that has room. Put it at the front of the
-                // second one.
-                if own[at].1.is_full_below(&key)
-                    && let Some((first, next)) = own.get_mut(at + 1)
-                    && next.len() < WIDTH
-                {
-                    *first = key.clone();
-                    at += 1;
-                }
-                make_room(own, at, &key);
+                let at = make_room(own, at, &key);
                 let (old, right) = own[at].1.insert(key, value);
                 let right = right.and_then(|right| children.put(at + 1, right));
                 (old, right.and_then(|right| with_bound(Node::Branch(right))))
@@ -131,11 +112,18 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     }
 }
 
-/// Makes room for a new key in a full leaf, by moving other keys to a neighbour. Ids of the same millisecond arrive
-/// in random order. Splits alone would leave their leaves a third empty for good.
-fn make_room<K: Ord + Clone, V: Clone>(children: &mut [(K, Node<K, V>)], at: usize, key: &K) {
-    let Node::Leaf(leaf) = &children[at].1 else { return };
-    let Some(Err(lower)) = (leaf.len() == WIDTH).then(|| leaf.find(key)) else { return };
+/// Makes room for a new key of a full leaf by using a neighbour, and returns the child that takes the key. Ids of the
+/// same millisecond arrive in random order. Splits alone would leave their leaves a third empty for good.
+fn make_room<K: Ord + Clone, V: Clone>(children: &mut [(K, Node<K, V>)], at: usize, key: &K) -> usize {
+    let Node::Leaf(leaf) = &children[at].1 else { return at };
+    let Some(Err(lower)) = (leaf.len() == WIDTH).then(|| leaf.find(key)) else { return at };
+    if lower == WIDTH
+        && let Some((bound, next)) = children.get_mut(at + 1)
+        && next.len() < WIDTH
+    {
+        *bound = key.clone();
+        return at + 1;
+    }
     if let [.., (_, Node::Leaf(previous)), (bound, Node::Leaf(leaf))] = &mut children[..=at]
         && let moved @ 1.. = lower.min(WIDTH - previous.len())
     {
@@ -149,6 +137,7 @@ fn make_room<K: Ord + Clone, V: Clone>(children: &mut [(K, Node<K, V>)], at: usi
         next.rotate_right(moved);
         *bound = next[0].0.clone();
     }
+    at
 }
 
 fn child_of_bound<K: Ord, C>(children: &Slots<K, C>, bound: Bound<&K>) -> Option<usize> {
