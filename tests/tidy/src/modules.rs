@@ -41,12 +41,17 @@ pub fn size(file: &File) -> Vec<Violation> {
 /// Where `tests/main.rs` exists, cargo does not find the files beside it. One that it does not list would never run.
 pub fn unlisted_tests(files: &[File]) -> Vec<Violation> {
     let unlisted = |file: &File| {
-        let path = file.path.strip_suffix("/mod.rs").or_else(|| file.path.strip_suffix(".rs"))?;
-        let (folder, name) = path.rsplit_once('/').filter(|(folder, _)| folder.ends_with("/tests"))?;
-        let main = files.iter().find(|other| other.path == format!("{folder}/main.rs"))?;
+        let (package, path) = file.path.rsplit_once("/tests/")?;
+        let main = files.iter().find(|other| other.path == format!("{package}/tests/main.rs"))?;
+        let (name, fix) = match path.split_once('/') {
+            None => (path.strip_suffix(".rs").filter(|name| *name != "main")?, "add"),
+            Some((name, "mod.rs")) => (name, "add"),
+            Some((name, "main.rs")) => (name, "rename it to mod.rs and add"),
+            Some(_) => return None,
+        };
         let line = format!("mod {name};");
-        (name != "main" && !main.text.lines().any(|other| other == line))
-            .then(|| Violation::new(&file.path, 0, format!("never runs: add `{line}` to {}", main.path)))
+        (!main.text.lines().any(|other| other == line))
+            .then(|| Violation::new(&file.path, 0, format!("never runs: {fix} `{line}` to {}", main.path)))
     };
     files.iter().filter_map(unlisted).collect()
 }
@@ -60,7 +65,7 @@ mod tests {
         let with = |path| {
             unlisted_tests(&[File::sample("a/tests/main.rs", "mod b;\n"), File::sample(path, "")]).len()
         };
-        assert_eq!([with("a/tests/c.rs"), with("a/tests/c/mod.rs")], [1, 1]);
+        assert_eq!([with("a/tests/c.rs"), with("a/tests/c/mod.rs"), with("a/tests/c/main.rs")], [1, 1, 1]);
         assert_eq!([with("a/tests/b.rs"), with("a/tests/b/c.rs"), with("other/tests/c.rs")], [0, 0, 0]);
     }
 
