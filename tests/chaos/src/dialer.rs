@@ -47,13 +47,10 @@ fn inode(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
         }
         SocketAddr::V6(_) => None,
     };
-    let (local, remote) = (hex(local)?, hex(remote)?);
+    let ends = format!(" {} {} ", hex(local)?, hex(remote)?);
     let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    table.lines().find_map(|line| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        (fields.get(1) == Some(&&*local) && fields.get(2) == Some(&&*remote))
-            .then(|| fields.get(9)?.parse().ok())?
-    })
+    // Between the addresses and the inode: state, queues, timer, retransmits, user and timeouts.
+    table.split_once(&ends)?.1.split_whitespace().nth(6)?.parse().ok()
 }
 
 fn has(process: u32, inode: u64) -> bool {
