@@ -187,7 +187,11 @@ async fn bug_reap_the_living_removes_running_containers() {
     let tools = tempfile::tempdir().unwrap();
     // The reaper uses short intervals from the start of the process.
     let cluster = one_with(&tools, "bug:reap-the-living").await;
+    // An attempt that is reaped while it starts may fail instead of being lost.
+    inject(&cluster.nodes[0], "");
     let run = submit(&cluster.nodes[0], "linux").await;
+    only_container(&cluster).await;
+    inject(&cluster.nodes[0], "bug:reap-the-living");
     let ended = until("an attempt has ended", async || {
         let first = attempts(&cluster.nodes[0], &run).await.first()?.clone();
         first["outcome"].is_string().then_some(first)
