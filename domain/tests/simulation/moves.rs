@@ -84,7 +84,7 @@ const KINDS: [(Kind, u32); 34] = [
     (Kind::Approve, 3),
     (Kind::EndBackoff, 5),
     (Kind::Review, 4),
-    (Kind::Environment, 1),
+    (Kind::Environment, 6),
     (Kind::Upgrade, 3),
     (Kind::Output, 20),
 ];

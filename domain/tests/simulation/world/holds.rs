@@ -38,10 +38,10 @@ impl World {
 
     /// Changes whether an environment requires reviews, or removes it.
     pub(super) fn change_environment(&mut self, one: Move) -> Result<(), String> {
-        let (name, approval) = (format!("env{}", one.a % 2), one.b & 2 == 0);
-        let command = match one.b & 1 {
-            0 => Command::PutEnvironment { repo: REPO, name, approval, prevent_self_review: None.into() },
-            _ => Command::RemoveEnvironment { repo: REPO, name },
+        let (name, approval) = (format!("env{}", one.a % 2), one.b & 12 != 0);
+        let command = match one.b & 3 {
+            0 => Command::RemoveEnvironment { repo: REPO, name },
+            _ => Command::PutEnvironment { repo: REPO, name, approval, prevent_self_review: None.into() },
         };
         self.apply(command).map(drop)
     }
