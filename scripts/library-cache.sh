@@ -36,7 +36,8 @@ key() {
     } | sha256sum | cut -c 1-16
 }
 
-sum() { sha256sum | cut -d ' ' -f 1; }
+# A CRC finds damage, and reads a gigabyte many times faster than SHA-256.
+sum() { cksum | cut -d ' ' -f 1; }
 
 # Prints the name of the cached file for KEY, if there is one. The name is KEY-COUNT-SUM.tar: the number of
 # library files in it, and its checksum.
