@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs all tests. Needs only the base system and Rust.
 #
-#   scripts/test.sh [arguments for cargo nextest run]...      e.g. scripts/test.sh -E 'package(domain)'
+#   scripts/test.sh [arguments for cargo nextest run]...      e.g. scripts/test.sh -E 'package(forge)'
 #
 # Installs missing tools (Debian packages with apt-get, cargo-nextest with cargo, sccache with micromamba,
 # axe-core with npm), starts a Docker engine, builds the local base image, and runs every test of the workspace,
@@ -79,9 +79,8 @@ build_released() { scripts/released-binary.sh c35efc2cc1506ec44ffb6b003d674fc90f
 
 bring_docker_up() { scripts/docker-up.sh && scripts/base-image.sh busybox engine registry; }
 
-build() { cargo nextest run --workspace --profile ci --no-run "$@"; }
-
-run() { cargo nextest run --workspace --profile ci "$@"; }
+# The tests of domain run as those of tests/domain, where they compile faster.
+run() { cargo nextest run --workspace --exclude domain --profile ci "$@"; }
 
 # --- phases -------------------------------------------------------------------------------------------------
 
@@ -101,7 +100,7 @@ main() {
     phase "install bucket servers" install_bucket_servers
     phase "docker and base image" bring_docker_up
     phase "use cached libraries" take_cached_libraries
-    phase "build the tests" build "$@"
+    phase "build the tests" run --no-run "$@"
     phase "build released binary" build_released
     phase "cache the libraries" cache_libraries
     phase "run the tests" run "$@"

@@ -33,6 +33,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     // Tests processes from outside, over HTTP.
     ("tests/chaos", &["domain", "fixtures"]),
     ("tests/crash", &["domain", "raft-store"]),
+    ("tests/domain", &["domain"]),
     ("tests/fixtures", &[]),
     // Clients of other systems, in a separate workspace.
     ("benches/peers", &[]),
