@@ -1,18 +1,20 @@
 //! Finds which node opened a connection to a relay. All nodes connect to the same address, so the node is
-//! found by the process that owns the other end of the connection (`/proc`).
+//! found by the process that owns the other end of the connection.
 
 use std::collections::HashMap;
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
+use rustix::io::Errno;
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 use tokio::sync::Mutex;
 
 /// The node's index by process id.
 pub(crate) type Processes = Arc<HashMap<u32, usize>>;
 
-/// The node that opened a connection. It is looked up only when needed, because that reads thousands of lines
-/// and links in `/proc`.
+/// The node that opened a connection. It is looked up only when needed, because that inspects every open
+/// file of every node.
 pub(crate) struct Dialer {
     /// The addresses of the connecting end and of the relay's end.
     ends: (SocketAddr, SocketAddr),
@@ -28,33 +30,30 @@ impl Dialer {
     pub(crate) async fn number(&self, processes: &Processes) -> Option<usize> {
         let mut found = self.found.lock().await;
         if found.is_none() {
-            let ((local, remote), processes) = (self.ends, Arc::clone(processes));
-            let find = move || {
-                let inode = inode(local, remote)?;
-                processes.iter().find(|(process, _)| has(**process, inode)).map(|(_, number)| *number)
-            };
+            let (ends, processes) = (self.ends, Arc::clone(processes));
+            let find = move || processes.iter().find(|(process, _)| has(**process, ends)).map(|(_, at)| *at);
             *found = tokio::task::spawn_blocking(find).await.unwrap_or(None);
         }
         *found
     }
 }
 
-/// Returns the inode of the socket with these addresses.
-fn inode(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
-    let hex = |addr: SocketAddr| match addr {
-        SocketAddr::V4(addr) => {
-            Some(format!("{:08X}:{:04X}", u32::from_le_bytes(addr.ip().octets()), addr.port()))
-        }
-        SocketAddr::V6(_) => None,
-    };
-    let ends = format!(" {} {} ", hex(local)?, hex(remote)?);
-    let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    // Between the addresses and the inode: state, queues, timer, retransmits, user and timeouts.
-    table.split_once(&ends)?.1.split_whitespace().nth(6)?.parse().ok()
-}
-
-fn has(process: u32, inode: u64) -> bool {
-    let wanted = format!("socket:[{inode}]");
+/// Whether the process has a socket with these addresses. /proc/net/tcp would tell that too, but the kernel walks
+/// its whole table for each read. On a slow machine that delays new links until nodes give up on them.
+fn has(process: u32, ends: (SocketAddr, SocketAddr)) -> bool {
+    let Some(id) = Pid::from_raw(process.cast_signed()) else { return false };
     let Ok(files) = fs::read_dir(format!("/proc/{process}/fd")) else { return false };
-    files.flatten().any(|file| fs::read_link(file.path()).is_ok_and(|to| to.as_os_str() == &*wanted))
+    let Ok(process) = pidfd_open(id, PidfdFlags::empty()) else { return false };
+    let ends_of = |number| match pidfd_getfd(&process, number, PidfdGetfdFlags::empty()) {
+        Ok(file) => {
+            let socket = TcpStream::from(file);
+            socket.local_addr().ok().zip(socket.peer_addr().ok())
+        }
+        // The file was closed, or the process has exited.
+        Err(Errno::BADF | Errno::SRCH) => None,
+        Err(error) => panic!("cannot inspect the sockets of a node, so its links cannot be cut: {error}"),
+    };
+    files
+        .flatten()
+        .any(|file| file.file_name().to_string_lossy().parse().ok().and_then(ends_of) == Some(ends))
 }

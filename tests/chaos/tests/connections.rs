@@ -27,8 +27,7 @@ async fn connect(to: SocketAddr, from: Ipv4Addr, count: usize) -> Vec<TcpStream>
     while made.len() < count {
         let some = (0..AT_ONCE.min(count - made.len())).map(async |_| {
             let socket = TcpSocket::new_v4().unwrap();
-            // Closed sockets would otherwise stay in /proc/net/tcp for a minute. The relays of the next tests read
-            // that file for each connection, and would be too slow for a cluster to keep its leader.
+            // Closed sockets would otherwise keep their ports from the next tests for a minute.
             socket.set_zero_linger().unwrap();
             socket.bind((from, 0).into()).unwrap();
             socket.connect(to).await.unwrap()
