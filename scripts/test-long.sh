@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # Runs the randomized tests with many seeds, where scripts/test.sh runs only a few: processes killed during
 # writes, histories of the state machine and of the scheduler, simulated clusters, and planted bugs that the
-# simulation must find. Then repeats the loss of a node with the other kinds of bucket, and fuzzes the API.
-# Prints how to reproduce a failure.
+# simulation must find. Then fuzzes the API. Prints how to reproduce a failure.
 #
 #     scripts/test-long.sh [KILLS] [SEEDS]      default 1000 and 1000
 set -euo pipefail
@@ -21,7 +20,5 @@ echo "== $seeds seeds"
 cargo run -p simulation --release -- --seeds "$seeds"
 echo "== planted bugs, each within 200 seeds"
 cargo run -p simulation --release --features planted-bugs -- --bug all --seeds 200
-echo "== lost nodes, with Azure's and Google's buckets"
-scripts/test.sh --run-ignored only -E 'package(chaos) and test(/^losses::/)'
 echo "== generated requests to the API"
 scripts/fuzz-api.sh

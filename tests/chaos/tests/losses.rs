@@ -23,13 +23,11 @@ async fn output_in_s3_survives_a_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "repeats the test of S3; scripts/test-long.sh runs it"]
 async fn output_in_azure_survives_a_loss() {
     survives_a_loss(BucketServer::azure().unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "repeats the test of S3; scripts/test-long.sh runs it"]
 async fn output_in_gcs_survives_a_loss() {
     survives_a_loss(BucketServer::gcs().unwrap()).await;
 }
