@@ -18,8 +18,8 @@ use tokio::sync::watch;
 
 use crate::birth;
 use crate::clock::SharedClock;
+use crate::connection::Caller;
 use crate::disk::{self, Disk, SharedDisk, whole};
-use crate::network::Caller;
 use crate::planted::{self, Bug};
 use crate::random::Random;
 use crate::server::Node;

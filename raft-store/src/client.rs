@@ -14,9 +14,9 @@ use tokio_util::task::TaskTracker;
 
 use crate::asked::Bearer;
 use crate::clock::SystemClock;
+use crate::connection::{Caller, Connection};
 use crate::disk::LocalDisk;
 use crate::members::{Book, Joined};
-use crate::network::{Caller, Connection};
 use crate::proposer::{Proposals, Proposer};
 use crate::space::Space;
 use crate::state_machine::View;

@@ -9,6 +9,7 @@ mod bootstrap;
 mod changes;
 mod client;
 pub mod clock;
+mod connection;
 pub mod disk;
 mod forms;
 pub mod identity;

@@ -19,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::asked::{Asked, Bearer, Group, Judged, Source, group};
 use crate::clock::{Clock, SharedClock};
+use crate::connection::{CallError, Caller, Connection};
 use crate::metrics::{PROPOSE_SECONDS, WRITE_SECONDS};
-use crate::network::{CallError, Caller, Connection};
 use crate::planted::{self, Bug};
 use crate::server::Node;
 use crate::space::Space;

@@ -30,7 +30,7 @@ use crate::wire::{self, Frame, Hello, Probe, Request, Response, Standing, Welcom
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A link without a request for this long is closed. The calling side stops using it earlier
-/// ([`crate::network::REST`]), so that no request meets a closing link.
+/// ([`crate::connection::REST`]), so that no request meets a closing link.
 pub(crate) const IDLE: Duration = Duration::from_secs(60);
 
 pub(crate) type Node = Raft<TypeConfig, StateMachine>;

@@ -15,9 +15,10 @@ use tokio_util::task::TaskTracker;
 use crate::asked::Bearer;
 use crate::birth;
 use crate::changes::Changes;
+use crate::connection::{Caller, Connection};
 use crate::disk::{self, SharedDisk};
 use crate::members::{self, Book, Joined, Members, Rules};
-use crate::network::{Caller, Connection, Network};
+use crate::network::Network;
 use crate::options::{OpenError, Options, Timings, config};
 use crate::proposer::{Proposals, Proposer, read_index};
 use crate::server::{Node, Receiver, Server};
@@ -160,7 +161,7 @@ impl Store {
             connect_timeout,
             guest: false,
         };
-        let network = Network { caller: caller.clone() };
+        let network = Network::new(caller.clone());
         let config = Arc::new(config(timings, options.compaction)?);
         let (space_sender, space) = watch::channel(Space::default());
         let looks =

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::ticket::{Ticket, hash};
 use super::{Ask, Members, MembersError, Told};
 use crate::asked::Bearer;
-use crate::network::Connection;
+use crate::connection::Connection;
 use crate::store::{ProposeError, Store};
 use crate::wire::{Request, Response};
 

@@ -46,7 +46,7 @@ pub(crate) use ticket::hash;
 pub use ticket::{NoTicket, Ticket};
 
 use crate::clock::SharedClock;
-use crate::network::Caller;
+use crate::connection::Caller;
 use crate::options::Timings;
 use crate::server::Node;
 use crate::state_machine::View;

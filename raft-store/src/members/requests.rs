@@ -11,7 +11,7 @@ use super::rules::why_not_remove;
 use super::standing::Standing;
 use super::{Member, Members, MembersError, Role};
 use crate::asked::{Bearer, Source};
-use crate::network::Connection;
+use crate::connection::Connection;
 use crate::proposer;
 use crate::space::Space;
 use crate::store::Leadership;
@@ -132,7 +132,7 @@ impl Members {
                 tracing::warn!(?other, "unexpected response of the leader to a request about members");
                 Err(MembersError::Unavailable)
             }
-            Err(crate::network::CallError::NoAnswer(_)) if changes => Err(MembersError::Unknown),
+            Err(crate::connection::CallError::NoAnswer(_)) if changes => Err(MembersError::Unknown),
             Err(_) => Err(MembersError::Unavailable),
         }
     }

@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::{Ask, Members, Told};
-use crate::network::Connection;
+use crate::connection::Connection;
 use crate::wire::{Request, Response};
 
 impl Members {

@@ -1,74 +1,141 @@
-//! Tests that a link can be opened even if that takes longer than a heartbeat interval.
+//! Tests heartbeats and votes on links that open or answer more slowly than openraft waits.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
+use futures::future::BoxFuture;
+use openraft::Vote;
+use tokio::io::DuplexStream;
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::disk::LocalDisk;
 use crate::members::{Book, Joined};
 use crate::state_machine::StateMachine;
+use crate::transport::{Channel, Transport};
+use crate::wire::{self, Hello, Welcome};
 
-/// The time until a link is open.
-const WAY: Duration = Duration::from_millis(400);
 /// The time limit of each call.
 const INTERVAL: Duration = Duration::from_millis(150);
+/// Longer than two calls.
+const SLOW: Duration = Duration::from_millis(400);
+/// Longer than five calls.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// A slow transport. The other end answers every request with the same word.
+/// A transport whose other end grants every vote and accepts every heartbeat.
 #[derive(Debug, Default)]
-struct LongWay {
+struct Far {
+    opens_after: Duration,
+    /// The delay of the first response on the first link. That response is a refusal.
+    refuses_after: Option<Duration>,
     dials: AtomicUsize,
-    far: Mutex<JoinSet<io::Result<()>>>,
+    links: Mutex<JoinSet<io::Result<()>>>,
 }
 
-async fn answer(mut far: tokio::io::DuplexStream) -> io::Result<()> {
-    let _: Hello = wire::receive(&mut far).await?;
-    wire::send(&mut far, &Welcome { refused: None }).await?;
+async fn answer(mut link: DuplexStream, refuses_after: Option<Duration>) -> io::Result<()> {
+    let _: Hello = wire::receive(&mut link).await?;
+    wire::send(&mut link, &Welcome { refused: None }).await?;
+    if let Some(delay) = refuses_after {
+        let _: Request = wire::receive(&mut link).await?;
+        sleep(delay).await;
+        wire::send(&mut link, &Response::Failed("late".to_owned())).await?;
+    }
     loop {
-        let _: Request = wire::receive(&mut far).await?;
-        wire::send(&mut far, &Response::Failed("heard".to_owned())).await?;
+        let response = match wire::receive(&mut link).await? {
+            Request::Vote(rpc) => Response::Vote(VoteResponse::new(rpc.vote, None, true)),
+            _ => Response::Append(AppendEntriesResponse::Success),
+        };
+        wire::send(&mut link, &response).await?;
     }
 }
 
-impl Transport for LongWay {
+impl Transport for Far {
     fn dial<'a>(&'a self, _: &'a str, _: Option<&'a str>, _: Duration) -> BoxFuture<'a, io::Result<Channel>> {
-        self.dials.fetch_add(1, Ordering::Relaxed);
-        Box::pin(async {
-            tokio::time::sleep(WAY).await;
+        let first = self.dials.fetch_add(1, Ordering::Relaxed) == 0;
+        Box::pin(async move {
+            sleep(self.opens_after).await;
             let (near, far) = tokio::io::duplex(1024);
-            self.far.lock().unwrap_or_else(PoisonError::into_inner).spawn(answer(far));
+            let serve = answer(far, self.refuses_after.filter(|_| first));
+            self.links.lock().unwrap_or_else(PoisonError::into_inner).spawn(serve);
             Ok(Channel { stream: Box::new(near), peer: "far".to_owned(), remote: "far away".to_owned() })
         })
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn slow_link_opens_even_though_the_first_calls_time_out() -> Result<(), Box<dyn std::error::Error>> {
-    let dir = tempfile::tempdir()?;
-    let transport = Arc::new(LongWay::default());
-    let caller = Caller {
-        transport: Arc::clone(&transport) as Arc<dyn Transport>,
+#[derive(Debug, Clone, Copy)]
+enum Call {
+    Heartbeat,
+    Vote,
+}
+
+/// Calls until a call succeeds. Returns how many calls failed and how many links were opened.
+///
+/// Like openraft, it drops a call that takes too long, and makes a new client for each vote.
+async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> {
+    let (dir, far) = (tempfile::tempdir()?, Arc::new(far));
+    let mut network = Network::new(Caller {
+        transport: Arc::clone(&far) as Arc<dyn Transport>,
         disk: Arc::new(LocalDisk),
         from: 1,
-        view: StateMachine::open(Arc::new(LocalDisk), dir.path())?.view(),
+        view: StateMachine::open(Arc::new(LocalDisk), dir.path()).map_err(io::Error::other)?.view(),
         book: Book::default(),
         joined: Joined::default(),
-        connect_timeout: WAY * 2,
+        connect_timeout: CONNECT_TIMEOUT,
         guest: false,
-    };
+    });
     let address = NodeAddress { name: "far".to_owned(), cluster_addr: "far:1".to_owned() };
-    let mut connection = Connection::new(caller, 2, address);
-    let mut given_up = 0;
-    let heard = loop {
-        // Openraft's heartbeats do the same: a call that takes too long is dropped.
-        let call = connection.call(&Request::ReadIndex, INTERVAL);
-        match tokio::time::timeout(INTERVAL, call).await {
-            Err(_) => given_up += 1,
-            Ok(answer) => break answer,
+    let mut heartbeats = network.new_heartbeat_client(2, &address).await;
+    for failures in 0..10 {
+        let (vote, option) = (Vote::new(1, 1), RPCOption::new(INTERVAL));
+        let once = async {
+            match call {
+                Call::Heartbeat => {
+                    let rpc = AppendEntriesRequest {
+                        vote,
+                        prev_log_id: None,
+                        entries: vec![],
+                        leader_commit: None,
+                    };
+                    heartbeats.append_entries(rpc, option).await.is_ok()
+                }
+                Call::Vote => {
+                    let mut client = network.new_client(2, &address).await;
+                    client.vote(VoteRequest::new(vote, None), option).await.is_ok()
+                }
+            }
+        };
+        if timeout(INTERVAL, once).await == Ok(true) {
+            return Ok((failures, far.dials.load(Ordering::Relaxed)));
         }
-        assert!(given_up < 10, "each call starts to open the link again");
-    };
-    assert!(matches!(&heard, Ok(Response::Failed(word)) if word == "heard"), "{heard:?}");
-    assert_eq!((given_up, transport.dials.load(Ordering::Relaxed)), (2, 1));
+    }
+    Err(io::Error::other(format!("no {call:?} got through")))
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_link_opens_even_though_the_first_calls_time_out() -> io::Result<()> {
+    for call in [Call::Heartbeat, Call::Vote] {
+        let far = Far { opens_after: SLOW, ..Far::default() };
+        assert_eq!(failures_and_links(far, call).await?, (2, 1), "{call:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_response_is_discarded_and_its_link_is_kept() -> io::Result<()> {
+    for call in [Call::Heartbeat, Call::Vote] {
+        let far = Far { refuses_after: Some(SLOW), ..Far::default() };
+        assert_eq!(failures_and_links(far, call).await?, (2, 1), "{call:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_link_is_replaced_after_the_connect_timeout() -> io::Result<()> {
+    for call in [Call::Heartbeat, Call::Vote] {
+        let far = Far { refuses_after: Some(Duration::from_secs(3600)), ..Far::default() };
+        assert_eq!(failures_and_links(far, call).await?, (5, 2), "{call:?}");
+    }
     Ok(())
 }

@@ -11,8 +11,8 @@ use tokio::io::AsyncReadExt;
 use super::alone::{Alone, ME, Result, caller, identity, register, report};
 use super::*;
 use crate::asked::Bearer;
+use crate::connection::Caller;
 use crate::members::{Ask, Told, hash};
-use crate::network::Caller;
 use crate::wire::Proposed;
 
 const PEER: u64 = ME + 1;

@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::PATIENCE;
 use crate::clock::SystemClock;
+use crate::connection::Caller;
 use crate::disk::LocalDisk;
 use crate::members::{Book, Joined};
-use crate::network::Caller;
 use crate::state_machine::StateMachine;
 use crate::{Compaction, LogSizes, Options, Store, Timings, Voting};
 

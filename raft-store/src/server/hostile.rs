@@ -9,7 +9,7 @@ use tokio::io::AsyncReadExt;
 
 use super::alone::{Alone, ME, Result, caller, identity, register, report};
 use super::*;
-use crate::network::Caller;
+use crate::connection::Caller;
 use crate::wire::{MAX_FRAME, Proposed};
 
 /// A node that leads its own cluster, and another member that calls it.

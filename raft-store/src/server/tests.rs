@@ -11,8 +11,8 @@ use super::alone::{Alone, ME, Result, caller, identity};
 use super::*;
 use crate::Proposal;
 use crate::birth;
+use crate::connection::Caller;
 use crate::disk::LocalDisk;
-use crate::network::Caller;
 use crate::wire::CHUNK;
 
 const LEADER: u64 = 77;

@@ -1,0 +1,274 @@
+//! A connection to another node. It is opened when first needed and dropped after any error.
+
+use std::fmt;
+use std::future::Future;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use domain::ClusterId;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use openraft::alias::{SnapshotOf, VoteOf};
+use tokio::io::AsyncReadExt;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::disk::{SharedDisk, blocking};
+use crate::members::{Book, Joined};
+use crate::snapshot::SnapshotFile;
+use crate::state_machine::View;
+use crate::transport::{Channel, Transport};
+use crate::types::{NodeAddress, TypeConfig};
+use crate::wire::{self, CHUNK, Frame, Hello, Request, Response, Welcome};
+
+/// A link that was idle for this long is not used again, because the other side will soon close it
+/// ([`crate::server::IDLE`]).
+const REST: Duration = Duration::from_secs(30);
+/// The minimum speed at which a member is expected to check and install a snapshot, in bytes per second.
+const SLOW_INSTALL: u64 = 8 * 1024 * 1024;
+/// Entries are sent again only after the other node's disk had at least this much time.
+const SLOW_DISK: Duration = Duration::from_secs(2);
+/// The minimum speed expected of the network between nodes, in bytes per second.
+const SLOW_NETWORK: u64 = 1024 * 1024;
+
+/// Opens connections on behalf of this node.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    pub transport: Arc<dyn Transport>,
+    pub disk: SharedDisk,
+    pub from: u64,
+    pub view: View,
+    /// The addresses of the members.
+    pub book: Book,
+    /// The cluster that this node joined with a token. Used until the node has a state of its own.
+    pub joined: Joined,
+    pub connect_timeout: Duration,
+    /// The caller is not a member and says so.
+    pub guest: bool,
+}
+
+impl Caller {
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        self.view.current().state.cluster.or(self.joined.0)
+    }
+
+    /// Opens a connection and sends the greeting. With a target, connects only to that node.
+    pub(crate) async fn open(&self, addr: &str, target: Option<(u64, &str)>) -> io::Result<Channel> {
+        let name = target.map(|(_, name)| name);
+        let found = target.and_then(|(id, _)| self.book.find(id));
+        let addr = found.as_deref().unwrap_or(addr);
+        let mut link = self.transport.dial(addr, name, self.connect_timeout).await?;
+        let meant = target.map(|(id, _)| id).filter(|_| !self.guest);
+        let hello = Hello { cluster: self.cluster(), from: self.from, target: meant };
+        let greet = async {
+            wire::send(&mut link.stream, &hello).await?;
+            wire::receive::<Welcome>(&mut link.stream).await
+        };
+        let welcome = within(self.connect_timeout, greet).await?;
+        match welcome.refused {
+            None => Ok(link),
+            Some(why) => Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                format!("{addr} refused the link: {why}"),
+            )),
+        }
+    }
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let timed_out = |_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for an answer"));
+    tokio::time::timeout(limit, work).await.unwrap_or_else(timed_out)
+}
+
+/// A connection to one node. It is opened again after an error.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    caller: Caller,
+    /// Connect only to this node. None accepts any node at the address.
+    target: Option<u64>,
+    address: NodeAddress,
+    link: Option<Kept>,
+    unfinished: Unfinished,
+    frame: Frame,
+}
+
+/// An open link and the time of its last use.
+type Kept = (Channel, Instant);
+
+/// Opening a link, or waiting for an answer on it. This work must outlive the call that began it: a heartbeat is
+/// abandoned after one interval, but on a slow network or a busy machine the work takes several. If every call
+/// started again with a new link, none would ever get through.
+#[derive(Default)]
+struct Unfinished(Mutex<Option<BoxFuture<'static, io::Result<Kept>>>>);
+
+impl Unfinished {
+    async fn run(
+        &mut self,
+        work: impl Future<Output = io::Result<Channel>> + Send + 'static,
+    ) -> io::Result<Kept> {
+        let begun = Instant::now();
+        let done = self.slot().insert(async move { Ok((work.await?, begun)) }.boxed()).await;
+        *self.slot() = None;
+        done
+    }
+
+    /// Finishes the work of an abandoned call. Returns its link, unless the work failed.
+    async fn resume(&mut self) -> Option<Kept> {
+        let done = self.slot().as_mut()?.await;
+        *self.slot() = None;
+        done.ok()
+    }
+
+    fn slot(&mut self) -> &mut Option<BoxFuture<'static, io::Result<Kept>>> {
+        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Unfinished {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Unfinished")
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum CallError {
+    /// Nothing was sent.
+    NotSent(io::Error),
+    /// The request was sent and may have been carried out.
+    NoAnswer(io::Error),
+}
+
+impl CallError {
+    pub(crate) fn into_io(self) -> io::Error {
+        match self {
+            Self::NotSent(error) | Self::NoAnswer(error) => error,
+        }
+    }
+}
+
+impl Connection {
+    pub(crate) fn new(caller: Caller, target: u64, address: NodeAddress) -> Self {
+        let (unfinished, frame) = Default::default();
+        Self { caller, target: Some(target), address, link: None, unfinished, frame }
+    }
+
+    /// Connects to any node at an address. For questions only.
+    pub(crate) fn to_any(caller: Caller, cluster_addr: String) -> Self {
+        let address = NodeAddress { name: String::new(), cluster_addr };
+        let (unfinished, frame) = Default::default();
+        Self { caller, target: None, address, link: None, unfinished, frame }
+    }
+
+    /// Takes the link out, so that an abandoned call leaves no half-read connection behind.
+    async fn take_link(&mut self) -> io::Result<Channel> {
+        let kept = self.unfinished.resume().await.or_else(|| self.link.take());
+        if let Some(link) = kept.and_then(idle) {
+            return Ok(link);
+        }
+        let (caller, target, address) = (self.caller.clone(), self.target, self.address.clone());
+        let open = async move {
+            let target = target.map(|id| (id, address.name.as_str()));
+            caller.open(&address.cluster_addr, target).await
+        };
+        Ok(self.unfinished.run(open).await?.0)
+    }
+
+    /// Sends one request and waits at most `limit` for the response.
+    pub(crate) async fn call(&mut self, request: &Request, limit: Duration) -> Result<Response, CallError> {
+        self.frame.put(request).map_err(CallError::NotSent)?;
+        self.exchange(limit).await
+    }
+
+    /// Like [`Self::call`], but a late response does not cost the link. The next call waits for that response, at
+    /// most as long as for a new link, and discards it.
+    pub(crate) async fn call_and_keep_link(
+        &mut self,
+        request: &Request,
+        limit: Duration,
+    ) -> io::Result<Response> {
+        let mut frame = Frame::default();
+        frame.put(request)?;
+        let mut link = self.take_link().await?;
+        let (respond, response) = oneshot::channel();
+        let exchange = async move {
+            frame.send(&mut link.stream).await?;
+            // Nobody listens if the call was abandoned.
+            let _ = respond.send(frame.receive(&mut link.stream).await?);
+            Ok(link)
+        };
+        let exchange = within(self.caller.connect_timeout.max(limit), exchange);
+        self.link = Some(within(limit, self.unfinished.run(exchange)).await?);
+        response.await.map_err(io::Error::other)
+    }
+
+    /// Sends a request with log entries. Openraft would allow one heartbeat `interval`. That is too short on a
+    /// slow network or disk: every attempt would be cut off.
+    pub(crate) async fn send_entries(
+        &mut self,
+        request: &Request,
+        interval: Duration,
+    ) -> io::Result<Response> {
+        let bytes = self.frame.put(request)? as u64;
+        let limit = interval.max(SLOW_DISK) + Duration::from_micros(bytes * 1_000_000 / SLOW_NETWORK);
+        self.exchange(limit).await.map_err(CallError::into_io)
+    }
+
+    /// Sends the request in `self.frame`.
+    async fn exchange(&mut self, limit: Duration) -> Result<Response, CallError> {
+        let mut link = self.take_link().await.map_err(CallError::NotSent)?;
+        let exchange = async {
+            self.frame.send(&mut link.stream).await?;
+            self.frame.receive::<Response>(&mut link.stream).await
+        };
+        let response = within(limit, exchange).await.map_err(CallError::NoAnswer)?;
+        self.link = Some((link, Instant::now()));
+        Ok(response)
+    }
+
+    pub(crate) async fn send_snapshot(
+        &mut self,
+        vote: VoteOf<TypeConfig>,
+        snapshot: SnapshotOf<TypeConfig, SnapshotFile>,
+        limit: Duration,
+    ) -> io::Result<Response> {
+        let file = snapshot.snapshot.file;
+        let bytes = file.size()?;
+        let mut link = self.take_link().await?;
+        wire::send(&mut link.stream, &Request::Snapshot { vote, meta: snapshot.meta, bytes }).await?;
+        let mut at = match within(limit, wire::receive(&mut link.stream)).await? {
+            Response::SnapshotFrom(at) if at <= bytes => at,
+            other => return Err(unexpected(other)),
+        };
+        while at < bytes {
+            let file = Arc::clone(&file);
+            let mut chunk = vec![0; CHUNK.min((bytes - at) as usize)];
+            let read = move || file.read_exact_at(&mut chunk, at).map(|()| chunk);
+            let chunk = blocking(&*self.caller.disk, read).await?;
+            // The limit applies to each chunk, not to the whole transfer.
+            within(limit, wire::send_raw(&mut link.stream, &chunk)).await?;
+            at += chunk.len() as u64;
+        }
+        // The member answers after it has read the snapshot again, checked it and installed it.
+        let limit = limit + Duration::from_secs(bytes / SLOW_INSTALL);
+        within(limit, wire::receive(&mut link.stream)).await
+    }
+}
+
+/// Returns the link if it is still usable. No answer is outstanding, so anything that can be read means that
+/// the link has ended.
+fn idle((mut link, used): Kept) -> Option<Channel> {
+    if used.elapsed() >= REST {
+        return None;
+    }
+    let mut byte = [0];
+    let read = link.stream.read(&mut byte).now_or_never();
+    read.is_none().then_some(link)
+}
+
+pub(crate) fn unexpected(response: Response) -> io::Error {
+    match response {
+        Response::Failed(why) => io::Error::other(why),
+        other => io::Error::new(io::ErrorKind::InvalidData, format!("unexpected response: {other:?}")),
+    }
+}
