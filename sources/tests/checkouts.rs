@@ -187,8 +187,8 @@ async fn private_submodule_uses_its_superprojects_token_but_not_for_forks() -> R
         }
     }
     assert_eq!(node.read("lib/lib").as_deref(), Some("the file of lib"));
-    let kept = Command::new("grep").args(["-r", "t0ken"]).arg(node.dir.path()).output()?;
-    assert!(kept.status.code() == Some(1) && kept.stdout.is_empty(), "{kept:?}");
+    let kept = fixtures::files_with(node.dir.path(), "t0ken")?;
+    assert!(kept.is_empty(), "{kept:?}");
     Ok(())
 }
 
@@ -269,8 +269,8 @@ async fn large_files_are_fetched_with_the_repositorys_token_and_verified() -> Re
         Ok(_) => assert_eq!(git(&node.workspace(), &["status", "--porcelain"])?, " M plain.bin\n"),
         Err(_) => println!("not looked at: there is no git-lfs here to say that nothing is changed"),
     }
-    let kept = Command::new("grep").args(["-r", "t0ken"]).arg(node.dir.path()).output()?;
-    assert!(kept.status.code() == Some(1) && kept.stdout.is_empty(), "{kept:?}");
+    let kept = fixtures::files_with(node.dir.path(), "t0ken")?;
+    assert!(kept.is_empty(), "{kept:?}");
     Ok(())
 }
 
@@ -437,8 +437,8 @@ async fn ssh_checkout_needs_the_right_key_and_an_unchanged_host_key() -> Result 
     let submodules = Some(node.submodules(&right, true));
     node.checkout(&right, &first, |wanted| wanted.submodules = submodules).await?;
     assert_eq!(node.read("lib/lib").as_deref(), Some("the file of lib"));
-    let kept = Command::new("grep").args(["-r", "PRIVATE KEY"]).arg(node.dir.path()).output()?;
-    assert!(kept.status.code() == Some(1) && kept.stdout.is_empty(), "{kept:?}");
+    let kept = fixtures::files_with(node.dir.path(), "PRIVATE KEY")?;
+    assert!(kept.is_empty(), "{kept:?}");
     let known = fs::read_to_string(node.dir.path().join("mirrors/known_hosts"))?;
     let at = server.address();
     assert!(known.starts_with(&format!("[{}]:{} ", at.ip(), at.port())), "{known}");

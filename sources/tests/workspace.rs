@@ -293,8 +293,8 @@ async fn private_repository_is_fetched_only_with_the_right_token() -> Result {
     }
     mirrors.ensure(&fetched("r1ght-t0ken")?).await?;
     // The token is stored nowhere.
-    let kept = Command::new("grep").args(["-r", "t0ken"]).arg(dir.path()).output()?;
-    assert!(kept.status.code() == Some(1) && kept.stdout.is_empty(), "{kept:?}");
+    let kept = fixtures::files_with(dir.path(), "t0ken")?;
+    assert!(kept.is_empty(), "{kept:?}");
     Ok(())
 }
 

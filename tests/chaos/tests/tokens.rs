@@ -1,18 +1,11 @@
 //! Tokens' secrets are known only to the node that created or checked them (row 54 of docs/bad-input.md).
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 use chaos::cluster::Cluster;
+use fixtures::files_with;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-
-/// Finds the files in `dir` that contain this text. A search in unoptimized Rust would take half a minute.
-fn holding(dir: &Path, text: &str) -> Vec<PathBuf> {
-    let grep = Command::new("grep").env("LC_ALL", "C").args(["-rlaF", "-e", text]).arg(dir).output().unwrap();
-    assert!(matches!(grep.status.code(), Some(0 | 1)), "{}", String::from_utf8_lossy(&grep.stderr));
-    String::from_utf8(grep.stdout).unwrap().lines().map(PathBuf::from).collect()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_admin_token_is_written_to_disk() {
@@ -30,9 +23,9 @@ async fn only_the_admin_token_is_written_to_disk() {
     assert_eq!(submit.json(&job).send().await.unwrap().status(), StatusCode::CREATED);
 
     let dir = cluster.dir.path();
-    assert_eq!(holding(dir, &secret), Vec::<PathBuf>::new());
-    let files = holding(dir, &node.token);
+    assert_eq!(files_with(dir, &secret).unwrap(), Vec::<PathBuf>::new());
+    let files = files_with(dir, &node.token).unwrap();
     assert!(files.len() == 1 && files[0].ends_with("data/admin-token"), "{files:?}");
     // Proves that the search works: replicated text is found in a node's log.
-    assert!(!holding(dir, "a-word-that-is-replicated").is_empty());
+    assert!(!files_with(dir, "a-word-that-is-replicated").unwrap().is_empty());
 }
