@@ -2,12 +2,12 @@
 //! found by the process that owns the other end of the connection.
 
 use std::collections::HashMap;
-use std::fs;
 use std::net::{SocketAddr, TcpStream};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
+use std::{fs, io};
 
-use rustix::io::Errno;
-use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 use tokio::sync::Mutex;
 
 /// The node's index by process id.
@@ -38,20 +38,23 @@ impl Dialer {
     }
 }
 
+/// Fails unless this process may inspect sockets. Without that no link could be cut, and tests would fail later
+/// for no visible reason.
+pub(crate) fn check_kernel() -> io::Result<()> {
+    let this = pidfd_open(getpid(), PidfdFlags::empty())?;
+    pidfd_getfd(&this, this.as_raw_fd(), PidfdGetfdFlags::empty())?;
+    Ok(())
+}
+
 /// Whether the process has a socket with these addresses. /proc/net/tcp would tell that too, but the kernel walks
 /// its whole table for each read. On a slow machine that delays new links until nodes give up on them.
 fn has(process: u32, ends: (SocketAddr, SocketAddr)) -> bool {
     let Some(id) = Pid::from_raw(process.cast_signed()) else { return false };
     let Ok(files) = fs::read_dir(format!("/proc/{process}/fd")) else { return false };
     let Ok(process) = pidfd_open(id, PidfdFlags::empty()) else { return false };
-    let ends_of = |number| match pidfd_getfd(&process, number, PidfdGetfdFlags::empty()) {
-        Ok(file) => {
-            let socket = TcpStream::from(file);
-            socket.local_addr().ok().zip(socket.peer_addr().ok())
-        }
-        // The file was closed, or the process has exited.
-        Err(Errno::BADF | Errno::SRCH) => None,
-        Err(error) => panic!("cannot inspect the sockets of a node, so its links cannot be cut: {error}"),
+    let ends_of = |number| {
+        let socket = TcpStream::from(pidfd_getfd(&process, number, PidfdGetfdFlags::empty()).ok()?);
+        socket.local_addr().ok().zip(socket.peer_addr().ok())
     };
     files
         .flatten()

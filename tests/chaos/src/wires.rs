@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::addresses::Network;
-use crate::dialer::{Dialer, Processes};
+use crate::dialer::{self, Dialer, Processes};
 use crate::link_quality::{Fate, Line, LinkQuality};
 
 /// The sending and the receiving node, by index.
@@ -70,6 +70,7 @@ pub struct Wires {
 impl Wires {
     /// Starts one relay for each node.
     pub async fn start(network: Network, size: usize) -> Self {
+        dialer::check_kernel().expect("cutting links needs pidfd_getfd (Linux 5.6)");
         let (rules, mut relays) = (watch::channel(Rules::default()).0, JoinSet::new());
         let counts = Arc::new(Counts::default());
         // Timing decides which chunk is affected anyway, so the random numbers need no seed from outside.
