@@ -11,13 +11,16 @@ readonly PROGRAM=half-speed
 # shellcheck source=scripts/lib/common.sh
 source "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
 
-# Spins for the first half of every 3 ms and sleeps for the second, until this script ends.
+# In microseconds. Each switch costs time too: at 22 ms rustc takes 2.2 times as long, at 3 ms about 2.5 times.
+readonly PERIOD=22000
+
+# Spins for the first half of every period and sleeps for the second, until this script ends.
 spin() {
     local never rest
     exec {never}<> <(:)
     while kill -0 $$ 2>/dev/null; do
-        while ((${EPOCHREALTIME/[.,]/} % 3000 < 1500)); do :; done
-        printf -v rest '0.%06d' $((3000 - ${EPOCHREALTIME/[.,]/} % 3000))
+        while ((${EPOCHREALTIME/[.,]/} % PERIOD < PERIOD / 2)); do :; done
+        printf -v rest '0.%06d' $((PERIOD - ${EPOCHREALTIME/[.,]/} % PERIOD))
         read -r -t "$rest" -u "$never" || true
     done
 }
