@@ -83,9 +83,13 @@ async fn adopted_attempts_keep_their_slots() {
     let over = AttemptId { job: JobId { run: RunId(99), index: 0 }, number: 1 };
     let left = vec![
         Survivor { attempt: prepared, fence: place(&copy, prepared), slot: None },
-        Survivor { attempt: over, fence: Fence(1), slot: Some(0) },
+        Survivor { attempt: over, fence: Fence(1), slot: Some(1) },
         Survivor { attempt: third, fence: place(&copy, third), slot: Some(2) },
     ];
+    // A result that is still to be reported. Its attempt has no container, so it must not take a slot.
+    let ended = dir.path().join("attempts/ended");
+    std::fs::create_dir_all(&ended).unwrap();
+    std::fs::write(ended.join("result"), fixtures::golden::file("result").unwrap()).unwrap();
     let work = Arc::new(Slots { left, ran: watch::channel(BTreeMap::new()).0 });
     let facts = facts(2);
     let name = facts.name.clone();
@@ -118,7 +122,7 @@ async fn adopted_attempts_keep_their_slots() {
     let mut ran = work.ran.subscribe();
     let ran = ran.wait_for(|ran| ran.contains_key(&new));
     let ran = tokio::time::timeout(PATIENCE, ran).await.unwrap().unwrap().clone();
-    // Slot 0 is still being cleaned up. Slot 2 belongs to the adopted container.
-    assert_eq!(ran, BTreeMap::from([(third, (2, true)), (prepared, (1, true)), (new, (3, false))]));
+    // Slot 1 is still being cleaned up. Slot 2 belongs to the adopted container.
+    assert_eq!(ran, BTreeMap::from([(third, (2, true)), (prepared, (0, true)), (new, (3, false))]));
     handle.shutdown().await;
 }

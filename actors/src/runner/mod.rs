@@ -92,7 +92,7 @@ struct Shared {
 #[derive(Debug)]
 struct Held {
     fence: Fence,
-    /// None once the attempt only waits for the copies of its output.
+    /// None if the attempt has ended and has no containers.
     slot: Option<u16>,
     since: Timestamp,
     runner: Address<runner::Message>,

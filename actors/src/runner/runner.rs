@@ -28,6 +28,7 @@ pub(super) enum Message {
 /// What the runner does for the attempt.
 pub(super) enum Duty {
     Run {
+        slot: u16,
         adopted: bool,
     },
     /// Report this end without running anything.
@@ -42,7 +43,6 @@ pub(super) struct Arguments {
     pub shared: Shared,
     pub attempt: AttemptId,
     pub fence: Fence,
-    pub slot: u16,
     pub paused: bool,
     pub kill: CancellationToken,
     pub duty: Duty,
@@ -65,14 +65,14 @@ impl Actor for Runner {
         myself: ActorRef<Self::Msg>,
         arguments: Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let Arguments { shared, attempt, fence, slot, paused, kill, duty, backlog } = arguments;
+        let Arguments { shared, attempt, fence, paused, kill, duty, backlog } = arguments;
         let mut state = State {
             tasks: Tasks::new("runner", Address::new(myself, backlog)),
             paused: watch::channel(paused).0,
             cancel: CancellationToken::new(),
         };
         let (progress, told) = watch::channel(Told::default());
-        let task = |adopted| Task {
+        let task = |slot, adopted| Task {
             attempt,
             fence,
             slot,
@@ -90,8 +90,8 @@ impl Actor for Runner {
             progress,
         };
         match duty {
-            Duty::Run { adopted } => {
-                let task = task(adopted);
+            Duty::Run { slot, adopted } => {
+                let task = task(slot, adopted);
                 state.run(attempt::run_attempt(shared, task, told));
             }
             Duty::Conclude(finished) => state.run(attempt::report_end(shared, attempt, fence, finished)),

@@ -56,15 +56,6 @@ pub(super) struct State {
     is_recovered: bool,
 }
 
-#[derive(Debug, Clone, Copy)]
-enum Slot {
-    /// Any free slot that this node offers.
-    Free,
-    /// The slot that the attempt already has. If it has none, any free number, even one above the configured
-    /// number of slots: that number may have been reduced since the attempt started.
-    Kept(Option<u16>),
-}
-
 impl Actor for RunnerSupervisor {
     type Msg = Mail<Message>;
     type State = State;
@@ -108,7 +99,7 @@ impl Actor for RunnerSupervisor {
             Message::Cancel(attempt, fence) => state.cancel(&myself, attempt, fence).await?,
             Message::Expand(delivery, fence) => state.expand(delivery, fence),
             Message::Clean(Survivor { attempt, fence, slot }) => {
-                state.spawn(&myself, (attempt, fence), Slot::Kept(slot), Duty::Clean).await?;
+                state.spawn(&myself, (attempt, fence), slot, Duty::Clean).await?;
             }
             Message::Recovered { ends, survivors } => {
                 state.adopt(&myself, ends, survivors).await?;
@@ -213,7 +204,7 @@ impl State {
         for (slot, end) in ends {
             let attempt = (end.attempt, end.fence);
             tracing::info!(attempt = %end.attempt, "reporting a result that was stored before the restart");
-            self.spawn(myself, attempt, Slot::Kept(slot), Duty::Report(end)).await?;
+            self.spawn(myself, attempt, slot, Duty::Report(end)).await?;
         }
         let shared = self.runners.shared.clone();
         let state = shared.replica.state();
@@ -222,14 +213,15 @@ impl State {
                 continue;
             }
             let is_mine = present(&state, shared.options.facts.node, attempt, fence).is_some();
-            let duty = if is_mine && shared.mismatch(&state, attempt.job).is_none() {
+            if is_mine && shared.mismatch(&state, attempt.job).is_none() {
                 tracing::info!(%attempt, ?slot, "adopting an attempt that started before the restart");
-                Duty::Run { adopted: true }
+                // Any number will do: the node may have fewer slots than when the attempt started.
+                let slot = slot.or_else(|| self.free_slot(u16::MAX)).ok_or("no slot number is free")?;
+                self.spawn(myself, (attempt, fence), Some(slot), Duty::Run { slot, adopted: true }).await?;
             } else {
                 tracing::info!(%attempt, %fence, "removing the remains of an attempt that has ended");
-                Duty::Clean
-            };
-            self.spawn(myself, (attempt, fence), Slot::Kept(slot), duty).await?;
+                self.spawn(myself, (attempt, fence), slot, Duty::Clean).await?;
+            }
         }
         Ok(())
     }
@@ -256,7 +248,7 @@ impl State {
             None => tracing::debug!(%attempt, %fence, "not starting an attempt: it is no longer placed here"),
             Some(JobState::Running) => {
                 let lost = Finished::bare(Outcome::Lost, "its container is gone from its node");
-                self.spawn(myself, (attempt, fence), Slot::Kept(None), Duty::Conclude(lost)).await?;
+                self.spawn(myself, (attempt, fence), None, Duty::Conclude(lost)).await?;
             }
             Some(_) if state.must_stop(attempt.job) => self.cancel(myself, attempt, fence).await?,
             Some(_) if shared.deadline.borrow().is_none_or(|deadline| deadline <= Instant::now()) => {
@@ -266,10 +258,11 @@ impl State {
                 if let Some(why) = shared.mismatch(&state, attempt.job) {
                     // The leader takes the placement back. Unlike a loss, that uses none of the job's retries.
                     tracing::warn!(%attempt, why, "not starting an attempt: this node does not suit it");
-                } else if !self
-                    .spawn(myself, (attempt, fence), Slot::Free, Duty::Run { adopted: false })
-                    .await?
-                {
+                } else if let Some(slot) = self.free_slot(shared.options.facts.capacity.slots) {
+                    tracing::info!(%attempt, %fence, slot, "starting an attempt");
+                    self.spawn(myself, (attempt, fence), Some(slot), Duty::Run { slot, adopted: false })
+                        .await?;
+                } else {
                     tracing::debug!(%attempt, "waiting for a slot that is being cleaned up");
                     self.waiting.insert(attempt, fence);
                 }
@@ -278,21 +271,17 @@ impl State {
         Ok(())
     }
 
-    /// Starts a runner, unless the attempt has one. Returns false if no slot is free.
+    /// Starts a runner, unless the attempt has one. Only an attempt that runs or has containers takes a slot.
     async fn spawn(
         &mut self,
         myself: &Myself,
         (attempt, fence): (AttemptId, Fence),
-        slot: Slot,
+        slot: Option<u16>,
         duty: Duty,
-    ) -> Result<bool, ActorProcessingErr> {
+    ) -> Result<(), ActorProcessingErr> {
         let shared = self.runners.shared.clone();
         if lock(&shared).contains_key(&attempt) {
-            return Ok(true);
-        }
-        let Some(slot) = self.slot(slot) else { return Ok(false) };
-        if matches!(duty, Duty::Run { adopted: false }) {
-            tracing::info!(%attempt, %fence, slot, "starting an attempt");
+            return Ok(());
         }
         let paused = shared.replica.state().paused_runs.contains(&attempt.job.run);
         let kill = CancellationToken::new();
@@ -301,7 +290,6 @@ impl State {
             shared: shared.clone(),
             attempt,
             fence,
-            slot,
             paused,
             kill: kill.clone(),
             duty,
@@ -310,20 +298,14 @@ impl State {
         let (runner, _) = Actor::spawn_linked(None, Runner, arguments, myself.get_cell()).await?;
         self.attempts.insert(runner.get_id(), attempt);
         let (runner, since) = (Address::new(runner, backlog), clock::now());
-        let held = Held { fence, slot: Some(slot), since, runner, paused, cancelled: false, kill };
+        let held = Held { fence, slot, since, runner, paused, cancelled: false, kill };
         lock(&shared).insert(attempt, held);
-        Ok(true)
+        Ok(())
     }
 
-    fn slot(&self, slot: Slot) -> Option<u16> {
-        let held = lock(&self.runners.shared);
-        let busy: BTreeSet<u16> = held.values().filter_map(|h| h.slot).collect();
-        let free = |slots: u16| (0..slots).find(|slot| !busy.contains(slot));
-        match slot {
-            Slot::Free => free(self.runners.shared.options.facts.capacity.slots),
-            Slot::Kept(Some(slot)) => Some(slot),
-            Slot::Kept(None) => free(u16::MAX),
-        }
+    fn free_slot(&self, slots: u16) -> Option<u16> {
+        let busy: BTreeSet<u16> = lock(&self.runners.shared).values().filter_map(|held| held.slot).collect();
+        (0..slots).find(|slot| !busy.contains(slot))
     }
 
     async fn cancel(
@@ -348,7 +330,7 @@ impl State {
         }
         if state.is_some() {
             let cancelled = Finished::bare(Outcome::Cancelled, "cancelled before it began");
-            self.spawn(myself, (attempt, fence), Slot::Kept(None), Duty::Conclude(cancelled)).await?;
+            self.spawn(myself, (attempt, fence), None, Duty::Conclude(cancelled)).await?;
         }
         Ok(())
     }
