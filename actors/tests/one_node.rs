@@ -75,6 +75,16 @@ async fn until_state(copy: &OneCopy, job: JobId, wanted: JobState) {
         .await;
 }
 
+/// An attempt may be cleaned up more than once, for example if storing its output is slow.
+async fn until_cleaned(bench: &Bench, attempt: AttemptId) {
+    let cleaned = async {
+        while !bench.cleaned.lock().unwrap().contains(&attempt) {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(support::PATIENCE, cleaned).await.unwrap();
+}
+
 fn first(job: JobId) -> AttemptId {
     AttemptId { job, number: 1 }
 }
@@ -93,9 +103,9 @@ async fn submitted_run_is_placed_and_finishes() {
             })
             .await;
         assert_eq!(state.attempts.get(&first(*job)).map(|a| a.log_bytes), Some(7));
+        until_cleaned(&bench, first(*job)).await;
     }
     node.shutdown().await;
-    assert_eq!(bench.cleaned.lock().unwrap().len(), 5);
 }
 
 #[tokio::test]
@@ -309,12 +319,7 @@ async fn remains_of_an_ended_attempt_are_removed_later() {
     until_state(&copy, job, JobState::Running).await;
     let left = first(JobId { run: RunId(99), index: 0 });
     bench.begun.lock().unwrap().insert(left, (Fence(1), tokio::sync::watch::channel(None).0));
-    let cleaned = async {
-        while !bench.cleaned.lock().unwrap().contains(&left) {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(support::PATIENCE, cleaned).await.unwrap();
+    until_cleaned(&bench, left).await;
     looked_again(&copy).await;
     assert!(!bench.cleaned.lock().unwrap().contains(&first(job)), "a running attempt stays");
     bench.end(first(job), Outcome::Succeeded);
