@@ -31,7 +31,7 @@ fn facts(boot: u64) -> NodeFacts {
         cluster_addr: "127.0.0.1:1".to_owned(),
         http_addr: "127.0.0.1:2".to_owned(),
         labels: Labels::default(),
-        capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 4 },
+        capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 5 },
         version: "test".to_owned(),
     }
 }
@@ -80,9 +80,11 @@ async fn adopted_attempts_keep_their_slots() {
     let (copy, dir) = (OneCopy::led_by(ME), tempfile::tempdir().unwrap());
     copy.apply(Command::RegisterNode(facts(1)));
     let (third, prepared) = (first(submit(&copy, 1, &[])), first(submit(&copy, 2, &[])));
+    let also_prepared = first(submit(&copy, 3, &[]));
     let over = AttemptId { job: JobId { run: RunId(99), index: 0 }, number: 1 };
     let left = vec![
         Survivor { attempt: prepared, fence: place(&copy, prepared), slot: None },
+        Survivor { attempt: also_prepared, fence: place(&copy, also_prepared), slot: None },
         Survivor { attempt: over, fence: Fence(1), slot: Some(1) },
         Survivor { attempt: third, fence: place(&copy, third), slot: Some(2) },
     ];
@@ -118,11 +120,12 @@ async fn adopted_attempts_keep_their_slots() {
     })
     .await
     .unwrap();
-    let new = first(submit(&copy, 3, &[]));
+    let new = first(submit(&copy, 4, &[]));
     let mut ran = work.ran.subscribe();
     let ran = ran.wait_for(|ran| ran.contains_key(&new));
     let ran = tokio::time::timeout(PATIENCE, ran).await.unwrap().unwrap().clone();
     // Slot 1 is still being cleaned up. Slot 2 belongs to the adopted container.
-    assert_eq!(ran, BTreeMap::from([(third, (2, true)), (prepared, (0, true)), (new, (3, false))]));
+    let slots = [(third, (2, true)), (prepared, (0, true)), (also_prepared, (3, true)), (new, (4, false))];
+    assert_eq!(ran, BTreeMap::from(slots));
     handle.shutdown().await;
 }

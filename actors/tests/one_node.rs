@@ -106,6 +106,10 @@ async fn submitted_run_is_placed_and_finishes() {
         until_cleaned(&bench, first(*job)).await;
     }
     node.shutdown().await;
+    let mut cleaned = bench.cleaned.lock().unwrap().clone();
+    cleaned.sort();
+    cleaned.dedup();
+    assert_eq!(cleaned, jobs.into_iter().map(first).collect::<Vec<_>>());
 }
 
 #[tokio::test]
