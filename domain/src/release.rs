@@ -22,6 +22,8 @@ impl Release {
     pub const FIRST: Self = Self { major: 0, minor: 1 };
     /// The second release. It records why more jobs ended, and orders runs by their deliveries.
     pub const SECOND: Self = Self { major: 0, minor: 2 };
+    /// The third release. The cluster agrees on its settings, and nodes say when they cannot work.
+    pub const THIRD: Self = Self { major: 0, minor: 3 };
 
     /// The release of this build.
     #[must_use]
