@@ -1,6 +1,6 @@
 //! Names and descriptions of the metrics that actors record. No metric has a job or a run as a label.
 
-use domain::{ClusterState, Outcome, Timestamp};
+use domain::{ClusterState, JobCounts, Outcome, Timestamp};
 use forge::Forge;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
@@ -39,6 +39,19 @@ pub const NOTIFICATIONS_SENT: &str = "troupe_notifications_sent_total";
 /// The age of the oldest of these times. 0 if there is none.
 pub(crate) fn age_seconds(state: &ClusterState, times: impl Iterator<Item = Timestamp>) -> f64 {
     times.min().map_or(0, |at| crate::clock::now().max(state.now).millis_since(at)) as f64 / 1000.0
+}
+
+pub(crate) fn record_job_counts(counts: &JobCounts) {
+    let by_state = [
+        ("waiting", counts.waiting),
+        ("queued", counts.queued),
+        ("held", counts.held),
+        ("placed", counts.placed),
+        ("running", counts.running),
+    ];
+    for (state, jobs) in by_state {
+        gauge!(QUEUE_DEPTH, "state" => state).set(jobs as f64);
+    }
 }
 
 /// Registers the descriptions of all metrics.
@@ -139,6 +152,7 @@ fn describe_messages() {
 
 /// Exports zero for events that never happened, so that monitoring sees the first one as a change.
 fn start_at_zero() {
+    record_job_counts(&JobCounts::default());
     for outcome in [Outcome::Succeeded, Outcome::Failed, Outcome::Cancelled, Outcome::TimedOut, Outcome::Lost]
     {
         counter!(ATTEMPTS, "outcome" => outcome.as_str()).increment(0);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::{Command, LogIndex, Placement, Plan, Planner, Reply, Reserve};
+use domain::{Command, JobCounts, LogIndex, Placement, Plan, Planner, Reply, Reserve};
 use metrics::{counter, gauge, histogram};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
@@ -13,8 +13,8 @@ use super::Shared;
 use crate::clock;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{
-    PLACEMENTS, PLAN_SECONDS, PREEMPTIONS, QUEUE_BOUND, QUEUE_DEPTH, QUEUE_OLDEST, QUEUE_OVERDUE,
-    RESERVATIONS, age_seconds,
+    PLACEMENTS, PLAN_SECONDS, PREEMPTIONS, QUEUE_BOUND, QUEUE_OLDEST, QUEUE_OVERDUE, RESERVATIONS,
+    age_seconds, record_job_counts,
 };
 use faults::Point;
 
@@ -60,8 +60,9 @@ impl Actor for Scheduler {
         (shared, backlog): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let tasks = Tasks::new("scheduler", Address::new(myself, backlog));
-        let (applied, pause, counted) = (LogIndex::default(), shared.options.debounce, Some(Instant::now()));
-        let mut state = State { shared, tasks, applied, planner: None, pause, counted };
+        let (applied, pause) = (LogIndex::default(), shared.options.debounce);
+        let mut state = State { shared, tasks, applied, planner: None, pause, counted: None };
+        state.count();
         state.wait();
         Ok(state)
     }
@@ -77,7 +78,9 @@ impl Actor for Scheduler {
             Message::Counted => state.counted = Some(Instant::now()),
             Message::Planned { applied, planner, pause } => {
                 (state.applied, state.planner, state.pause) = (applied, Some(planner), pause);
-                state.count();
+                if state.counted.take_if(|at| at.elapsed() >= COUNT_EVERY).is_some() {
+                    state.count();
+                }
                 state.wait();
             }
         }
@@ -85,10 +88,11 @@ impl Actor for Scheduler {
     }
 
     async fn post_stop(&self, _: ActorRef<Self::Msg>, state: &mut State) -> Result<(), ActorProcessingErr> {
+        state.tasks.cancel().await;
         for name in [QUEUE_OLDEST, QUEUE_BOUND, QUEUE_OVERDUE] {
             gauge!(name).set(0.0);
         }
-        state.tasks.cancel().await;
+        record_job_counts(&JobCounts::default());
         Ok(())
     }
 }
@@ -144,9 +148,6 @@ impl State {
     }
 
     fn count(&mut self) {
-        if self.counted.take_if(|at| at.elapsed() >= COUNT_EVERY).is_none() {
-            return;
-        }
         let state = self.shared.replica.state();
         let now = clock::now().max(state.now);
         let (first, last) =
@@ -159,16 +160,7 @@ impl State {
             });
             let (oldest, counts) = counting.await?;
             gauge!(QUEUE_OLDEST).set(oldest);
-            let all = [
-                ("waiting", counts.waiting),
-                ("queued", counts.queued),
-                ("held", counts.held),
-                ("placed", counts.placed),
-                ("running", counts.running),
-            ];
-            for (state, jobs) in all {
-                gauge!(QUEUE_DEPTH, "state" => state).set(jobs as f64);
-            }
+            record_job_counts(&counts);
             Ok(Message::Counted)
         });
     }
