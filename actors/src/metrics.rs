@@ -1,5 +1,6 @@
 //! Names and descriptions of the metrics that actors record. No metric has a job or a run as a label.
 
+use containers::eviction::{Kind, Reason};
 use domain::{ClusterState, JobCounts, Outcome, Timestamp};
 use forge::Forge;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
@@ -28,6 +29,12 @@ pub const STALL: &str = "troupe_stall_seconds";
 pub const CLOCK_LAG: &str = "troupe_clock_lag_ratio";
 pub const ACTOR_RESTARTS: &str = "troupe_actor_restarts_total";
 pub const ACTORS_DOWN: &str = "troupe_actors_down";
+
+pub const EVICTIONS: &str = "troupe_evictions_total";
+pub const ENGINE_USED: &str = "troupe_disk_budget_used_bytes";
+pub const ENGINE_BUDGET: &str = "troupe_disk_budget_bytes";
+pub const TRASH_WAITING: &str = "troupe_trash_directories";
+pub const TRASH_DELETED: &str = "troupe_trash_deleted_total";
 
 pub const OUTBOX_NOTICES: &str = "troupe_outbox_notices";
 pub const OUTBOX_OLDEST: &str = "troupe_outbox_oldest_seconds";
@@ -103,9 +110,31 @@ pub fn describe() {
     );
     describe_counter!(ACTOR_RESTARTS, "Restarts of this node's supervised actors, by actor");
     describe_gauge!(ACTORS_DOWN, "Supervised actors of this node that are not running");
+    describe_disk_space();
     describe_plans();
     describe_messages();
     start_at_zero();
+}
+
+/// Also exports them at zero.
+fn describe_disk_space() {
+    describe_counter!(
+        EVICTIONS,
+        "Images and volumes that this node brought and removed again, by kind and reason: over_budget, disk_low"
+    );
+    describe_gauge!(ENGINE_USED, Unit::Bytes, "Size of the images and volumes that this node brought");
+    describe_gauge!(ENGINE_BUDGET, Unit::Bytes, "Limit for the images and volumes that this node brought");
+    describe_gauge!(TRASH_WAITING, "Directories of ended attempts that are still to be deleted");
+    describe_counter!(TRASH_DELETED, "Directories of ended attempts that were deleted in the background");
+    for kind in Kind::ALL {
+        for reason in Reason::ALL {
+            counter!(EVICTIONS, "kind" => kind.as_str(), "reason" => reason.as_str()).increment(0);
+        }
+    }
+    for name in [ENGINE_USED, ENGINE_BUDGET, TRASH_WAITING] {
+        gauge!(name).increment(0);
+    }
+    counter!(TRASH_DELETED).increment(0);
 }
 
 fn describe_plans() {

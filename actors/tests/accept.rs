@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use actors::replica::Replica;
@@ -14,7 +15,7 @@ use crate::support::rig::{Kind, Rig, run, spec};
 
 #[tokio::test]
 async fn attempt_with_withdrawn_placement_does_not_start() {
-    let rig = Rig::new(Kind::Processes, 41, &spec(vec![run("echo > ran")])).unwrap();
+    let rig = Rig::new(Kind::Processes, 41, &spec(vec![run("echo > ran")]));
     let reason = "its node was slow".to_owned();
     let reply = rig.copy.apply(Command::Unplace { attempt: rig.attempt, fence: rig.fence, reason });
     assert_eq!(reply, Reply::Done);
@@ -26,7 +27,7 @@ async fn attempt_with_withdrawn_placement_does_not_start() {
 
 #[tokio::test]
 async fn placement_cannot_be_withdrawn_once_its_container_may_run() {
-    let rig = Rig::new(Kind::Processes, 42, &spec(vec![run("echo > ready; sleep 600")])).unwrap();
+    let rig = Rig::new(Kind::Processes, 42, &spec(vec![run("echo > ready; sleep 600")]));
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     assert_eq!(rig.copy.state().jobs.get(&rig.attempt.job).map(|job| job.state), Some(JobState::Running));
@@ -45,7 +46,7 @@ async fn attempt_starts_only_if_it_can_have_its_devices() {
         ("removed", false, Outcome::Lost, "node.devices.removed no longer lists it"),
     ] {
         let steps = spec(vec![run("echo > ran")]);
-        let mut rig = Rig::new(Kind::Processes, 44, &steps).unwrap();
+        let mut rig = Rig::new(Kind::Processes, 44, &steps);
         rig.require(
             &steps,
             Requirements { devices: [(kind.into(), 1)].into(), ..Requirements::default() },
@@ -57,20 +58,22 @@ async fn attempt_starts_only_if_it_can_have_its_devices() {
     }
 }
 
-/// An executor on a machine without free network addresses.
-struct Lacking(FakeExecutor);
+/// An executor whose starts fail with this error until the image was pulled twice.
+struct Lacking(FakeExecutor, fn() -> Error, AtomicU32);
 
 impl Executor for Lacking {
     fn seen(&self, directory: &Path, inside: &str) -> PathBuf {
         self.0.seen(directory, inside)
     }
     fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>> {
+        self.2.fetch_add(1, Ordering::Relaxed);
         self.0.ensure_image(image)
     }
-    fn start(&self, _: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>> {
-        let lacking =
-            Error::Machine { action: "create the network", why: "no more address pools".to_owned() };
-        Box::pin(std::future::ready(Err(lacking)))
+    fn start(&self, spec: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>> {
+        match self.2.load(Ordering::Relaxed) {
+            0 | 1 => Box::pin(std::future::ready(Err(self.1()))),
+            _ => self.0.start(spec),
+        }
     }
     fn wait(&self, id: &ContainerId) -> BoxFuture<'_, Result<Exit, Error>> {
         self.0.wait(id)
@@ -98,8 +101,17 @@ impl Executor for Lacking {
 #[tokio::test]
 async fn machine_failure_loses_the_attempt_and_does_not_fail_the_job() {
     let steps = spec(vec![run("true")]);
-    let rig = Rig::on(43, &steps, |_, init| Arc::new(Lacking(FakeExecutor::new(init))));
+    let error = || Error::Machine { action: "create the network", why: "no more address pools".to_owned() };
+    let rig = Rig::on(43, &steps, |_, init| Arc::new(Lacking(FakeExecutor::new(init), error, 0.into())));
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
     assert!(finished.reason.contains("no more address pools"), "{}", finished.reason);
+}
+
+#[tokio::test]
+async fn image_that_another_node_has_evicted_is_pulled_again() {
+    let (steps, error) = (spec(vec![run("true")]), || Error::ImageGone("No such image".to_owned()));
+    let rig = Rig::on(44, &steps, |_, init| Arc::new(Lacking(FakeExecutor::new(init), error, 0.into())));
+    let finished = rig.finish().await;
+    assert_eq!(finished.outcome, Outcome::Succeeded, "{finished:?}");
 }

@@ -1,5 +1,4 @@
-//! Tests attempts from start to end, as plain processes and in real containers. The state is in memory. With
-//! `TROUPE_NO_DOCKER=1`, the tests with containers are skipped and say so.
+//! Tests attempts from start to end, as plain processes and in real containers. The state is in memory.
 
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ async fn steps_run(kind: Kind, number: u64) {
         run("echo two >&2; exit 4"),
         run("echo never"),
     ];
-    let Some(rig) = Rig::new(kind, number, &spec(steps)) else { return };
+    let rig = Rig::new(kind, number, &spec(steps));
     let finished = rig.finish().await;
     assert_eq!((finished.outcome, finished.reason.as_str()), (Outcome::Failed, "step 2 exited with 4"));
     let expected = [
@@ -54,7 +53,7 @@ async fn cancelled(kind: Kind, number: u64) {
     let mut last = run("echo cleaned");
     last.condition = "always()".to_owned();
     let steps = vec![run("trap '' TERM; echo > ready; while true; do sleep 0.1; done"), last];
-    let Some(rig) = Rig::new(kind, number, &spec(steps)) else { return };
+    let rig = Rig::new(kind, number, &spec(steps));
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     running.cancel.cancel();
@@ -78,7 +77,7 @@ async fn container_that_ignores_a_cancel_is_killed_and_its_always_steps_run() {
 #[tokio::test]
 async fn restarted_node_adopts_the_container_and_continues_its_log() {
     let script = "n=0; while [ ! -e stop ]; do echo line $n; n=$((n+1)); [ $n = 5 ] && echo > ready; sleep 0.02; done; echo last $n";
-    let Some(mut rig) = Rig::new(Kind::Containers, 5, &spec(vec![run(script)])) else { return };
+    let mut rig = Rig::new(Kind::Containers, 5, &spec(vec![run(script)]));
     let mut running = rig.begin(false);
     running.started().await;
     rig.appears("workspace/ready").await;
@@ -109,10 +108,7 @@ async fn restarted_node_adopts_the_container_and_continues_its_log() {
 
 #[tokio::test]
 async fn attempt_that_ended_while_its_node_was_away_is_reported_correctly() {
-    let Some(mut rig) = Rig::new(Kind::Containers, 6, &spec(vec![run("echo > ready; echo done; exit 7")]))
-    else {
-        return;
-    };
+    let mut rig = Rig::new(Kind::Containers, 6, &spec(vec![run("echo > ready; echo done; exit 7")]));
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     drop(running);
@@ -126,9 +122,7 @@ async fn attempt_that_ended_while_its_node_was_away_is_reported_correctly() {
 
 #[tokio::test]
 async fn attempt_with_a_removed_container_is_lost_and_not_run_again() {
-    let Some(mut rig) = Rig::new(Kind::Containers, 7, &spec(vec![run("echo x > ready; sleep 600")])) else {
-        return;
-    };
+    let mut rig = Rig::new(Kind::Containers, 7, &spec(vec![run("echo x > ready; sleep 600")]));
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     drop(running);
@@ -143,7 +137,7 @@ async fn attempt_with_a_removed_container_is_lost_and_not_run_again() {
 #[tokio::test]
 async fn killed_attempt_ends_its_container_at_once() {
     let script = "trap '' TERM; echo > ready; while true; do sleep 0.1; done";
-    let Some(rig) = Rig::new(Kind::Containers, 8, &spec(vec![run(script)])) else { return };
+    let rig = Rig::new(Kind::Containers, 8, &spec(vec![run(script)]));
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     running.kill.cancel();
@@ -158,7 +152,7 @@ async fn killed_attempt_ends_its_container_at_once() {
 /// Checks that the init ends the job when the lease runs out and the node is dead.
 async fn its_node_dies(kind: Kind, number: u64) {
     let script = "trap '' TERM; echo > ready; while true; do sleep 0.1; done";
-    let Some(mut rig) = Rig::new(kind, number, &spec(vec![run(script)])) else { return };
+    let mut rig = Rig::new(kind, number, &spec(vec![run(script)]));
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     // The permit follows the lease while the node runs.
@@ -187,9 +181,7 @@ async fn its_node_dies(kind: Kind, number: u64) {
 /// A suspended node may resume in the middle of a start and get a new lease before the container runs.
 #[tokio::test]
 async fn killed_attempt_gets_no_permit_from_a_new_lease() {
-    let Some(rig) = Rig::new(Kind::Processes, 12, &spec(vec![run("echo > ready; sleep 600")])) else {
-        return;
-    };
+    let rig = Rig::new(Kind::Processes, 12, &spec(vec![run("echo > ready; sleep 600")]));
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     running.kill.cancel();
@@ -221,7 +213,7 @@ async fn unavailable_image_fails_the_attempt_with_the_engines_message() {
         container: domain::Container { image: format!("127.0.0.1:{port}/absent:1"), ..Default::default() },
         ..spec(vec![run("true")])
     };
-    let Some(rig) = Rig::new(Kind::Containers, 9, &spec) else { return };
+    let rig = Rig::new(Kind::Containers, 9, &spec);
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Failed);
     assert!(finished.reason.contains("absent:1"), "{}", finished.reason);
@@ -233,7 +225,7 @@ async fn job_that_replaces_its_spool_with_a_link_cannot_read_host_files() {
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(secret.path(), "a secret of the host").unwrap();
     let script = format!("ln -sf {} /troupe/spool; echo > ready; sleep 600", secret.path().display());
-    let Some(rig) = Rig::new(Kind::Containers, 10, &spec(vec![run(&script)])) else { return };
+    let rig = Rig::new(Kind::Containers, 10, &spec(vec![run(&script)]));
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Failed, "{finished:?}");
     assert!(!rig.output().await.contains("secret"));
@@ -245,7 +237,7 @@ async fn preempted_attempt_is_cancelled_and_its_log_says_why() {
     // A step that fails while the attempt stops must not end the job.
     let cleanup = domain::StepSpec { condition: "always()".to_owned(), ..run("exit 1") };
     let steps = JobSpec { expressions: true, ..spec(vec![run("echo > ready; sleep 600"), cleanup]) };
-    let mut rig = Rig::new(Kind::Processes, 45, &steps).unwrap();
+    let mut rig = Rig::new(Kind::Processes, 45, &steps);
     rig.require(&steps, support::preemptible(), false);
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;

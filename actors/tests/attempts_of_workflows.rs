@@ -1,5 +1,5 @@
-//! Tests attempts of jobs with expressions, whose steps the node orders one by one, as plain processes and in
-//! real containers. With `TROUPE_NO_DOCKER=1`, the tests with containers are skipped and say so.
+//! Tests attempts of jobs with expressions, whose steps the node orders one by one, as plain processes and in real
+//! containers.
 
 use std::sync::Arc;
 
@@ -75,7 +75,7 @@ test -f $GITHUB_EVENT_PATH && test -d $RUNNER_TEMP && echo facts"##;
 }
 
 async fn told(kind: Kind, number: u64) {
-    let Some(rig) = Rig::new(kind, number, &telling()) else { return };
+    let rig = Rig::new(kind, number, &telling());
     let workspace = if matches!(kind, Kind::Containers) {
         "/workspace".to_owned()
     } else {
@@ -117,7 +117,6 @@ echo "::debug::hidden"
 echo "::set-output name=old::way""##;
     let steps = vec![named("first", script), run("echo tok-en value ${{ steps.first.outputs.old }}")];
     let rig = Rig::new(Kind::Containers, 103, &job(steps));
-    let Some(rig) = rig else { return };
     let finished = rig.finish().await;
     let text = rig.output().await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{text}");
@@ -136,7 +135,7 @@ async fn secrets_are_available_and_never_shown() {
     let second = StepSpec { at: (1, 1), ..when("always()", "${{ fromJSON(secrets.TOKEN) }}") };
     let mut job = job(vec![step, second]);
     job.outputs = pairs(&[("x", "<${{ steps.a.outputs.x }}>"), ("y", "told")]);
-    let mut rig = Rig::new(Kind::Processes, 109, &job).unwrap();
+    let mut rig = Rig::new(Kind::Processes, 109, &job);
     rig.pushed_to("https://forge.example/team/demo".to_owned(), &job);
     let rig = rig.with_secrets(&[("TOKEN", "hunter2!"), ("KEY", "line one\nline two")]);
     let finished = rig.finish().await;
@@ -165,7 +164,7 @@ async fn undecryptable_secret_fails_only_the_jobs_that_use_it() {
         (124, "echo '${{ toJSON(secrets) }}'", Outcome::Failed),
     ] {
         let job = job(vec![run(script)]);
-        let mut rig = Rig::new(Kind::Processes, number, &job).unwrap();
+        let mut rig = Rig::new(Kind::Processes, number, &job);
         rig.pushed_to("https://forge.example/team/demo".to_owned(), &job);
         rig.work = rig.work.clone().with_secrets(Arc::new(given));
         let finished = rig.finish().await;
@@ -188,7 +187,7 @@ async fn failures_are_visible_to_later_steps_and_reported_with_their_position() 
         run("echo never"),
         when("failure()", "echo after ${{ job.status }}"),
     ];
-    let rig = Rig::new(Kind::Processes, 104, &job(steps)).unwrap();
+    let rig = Rig::new(Kind::Processes, 104, &job(steps));
     let finished = rig.finish().await;
     assert_eq!(outcomes(&finished), [Failed, Succeeded, Failed, Skipped, Succeeded], "{finished:?}");
     assert!(finished.reason.contains(":7:5: run: "), "{}", finished.reason);
@@ -200,7 +199,7 @@ async fn failures_are_visible_to_later_steps_and_reported_with_their_position() 
 async fn job_environment_error_fails_without_a_container() {
     let mut job = job(vec![run("true")]);
     job.env = pairs(&[("A", "${{ fromJSON('nonsense') }}")]);
-    let rig = Rig::new(Kind::Processes, 105, &job).unwrap();
+    let rig = Rig::new(Kind::Processes, 105, &job);
     let finished = rig.finish().await;
     assert_eq!((finished.outcome, outcomes(&finished)), (Outcome::Failed, vec![Outcome::Skipped]));
     assert!(finished.reason.contains("env.A"), "{}", finished.reason);
@@ -215,7 +214,7 @@ async fn steps_with_matching_conditions_run_after_a_cancel() {
         when("always()", "echo always"),
         when("failure()", "echo never"),
     ];
-    let Some(rig) = Rig::new(Kind::Containers, 106, &job(steps)) else { return };
+    let rig = Rig::new(Kind::Containers, 106, &job(steps));
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     running.cancel.cancel();
@@ -239,7 +238,7 @@ async fn restarted_node_continues_with_the_right_step() {
     ];
     let mut job = job(steps);
     job.outputs = pairs(&[("all", "${{ steps.a.outputs.x }}${{ steps.b.outputs.y }}")]);
-    let Some(mut rig) = Rig::new(Kind::Containers, 107, &job) else { return };
+    let mut rig = Rig::new(Kind::Containers, 107, &job);
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     drop(running);
@@ -258,7 +257,7 @@ async fn restarted_node_continues_with_the_right_step() {
 /// Prints how long the init waits for its node between steps. Checks no limit, because machines differ.
 #[tokio::test]
 async fn time_between_steps_is_printed() {
-    let Some(rig) = Rig::new(Kind::Containers, 108, &job(vec![run("true"); 20])) else { return };
+    let rig = Rig::new(Kind::Containers, 108, &job(vec![run("true"); 20]));
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{finished:?}");
     let (first, last) = (&finished.steps[0], &finished.steps[19]);
@@ -282,7 +281,7 @@ async fn action_timeout_ends_its_current_step_and_skips_the_rest() {
     };
     let limited = StepSpec { timeout_minutes: "0.05".to_owned(), action, ..StepSpec::default() };
     let spec = job(vec![limited, run("echo no"), when("always()", "echo after ${{ job.status }}")]);
-    let rig = Rig::new(Kind::Processes, 98, &spec).unwrap();
+    let rig = Rig::new(Kind::Processes, 98, &spec);
     let finished = rig.finish().await;
     assert_eq!(
         outcomes(&finished),
@@ -301,7 +300,7 @@ async fn job_can_be_cancelled_while_its_files_are_hashed() {
         run("echo ${{ hashFiles('x.lock') }}"),
         when("always()", "echo 'after <${{ hashFiles('none') }}>'"),
     ];
-    let Some(rig) = Rig::new(Kind::Processes, 117, &job(steps)) else { return };
+    let rig = Rig::new(Kind::Processes, 117, &job(steps));
     let rig = rig.graceful();
     let mut running = rig.begin(false);
     let first =
@@ -319,7 +318,7 @@ async fn second_checkout_without_clean_is_refused() {
     let with = pairs(&[("clean", "false")]);
     let again = rig::step(Action::Native { what: domain::Native::Checkout, with });
     let job = job(vec![run("mkdir .git; echo mine > mine"), again, when("always()", "cat mine")]);
-    let mut rig = Rig::new(Kind::Processes, 118, &job).unwrap();
+    let mut rig = Rig::new(Kind::Processes, 118, &job);
     rig.pushed_to("https://forge.example/team/demo".to_owned(), &job);
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Failed);
@@ -332,14 +331,14 @@ async fn second_checkout_without_clean_is_refused() {
 async fn job_with_too_much_to_mask_fails_before_revealing_it() {
     let script =
         "for n in $(seq 501); do echo ::add-mask::value-$n; done; echo now value-501; exec sleep 600";
-    let Some(rig) = Rig::new(Kind::Processes, 119, &job(vec![run(script)])) else { return };
+    let rig = Rig::new(Kind::Processes, 119, &job(vec![run(script)]));
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Failed, "{}", finished.reason);
     assert!(finished.reason.contains("more than 500 values (add-mask)"), "{}", finished.reason);
     assert!(!rig.output().await.contains("now value"));
     let big: &'static str = "secret ".repeat(1 << 20).leak();
     let never = job(vec![run("echo never")]);
-    let mut rig = Rig::new(Kind::Processes, 120, &never).unwrap();
+    let mut rig = Rig::new(Kind::Processes, 120, &never);
     rig.pushed_to("https://forge.example/team/demo".to_owned(), &never);
     let rig = rig.with_secrets(vec![("BIG", big)].leak());
     let finished = rig.finish().await;

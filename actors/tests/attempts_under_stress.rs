@@ -131,7 +131,7 @@ async fn processes(slow: &Slow) -> usize {
 /// A job that writes endlessly, and the lines that it repeats.
 fn chatty(number: u64) -> (Rig, String) {
     let always = StepSpec { condition: "always()".to_owned(), ..run("echo cleaned") };
-    let rig = Rig::new(Kind::Processes, number, &spec(vec![run(CHATTY), always])).unwrap().graceful();
+    let rig = Rig::new(Kind::Processes, number, &spec(vec![run(CHATTY), always])).graceful();
     let lines: String = (0..600_000).map(|n| format!("{n}\n")).collect();
     std::fs::write(rig.dir.path().join("lines"), &lines).unwrap();
     (rig, lines)
@@ -200,7 +200,7 @@ async fn ended_from_outside(rig: &Rig) -> Finished {
 #[tokio::test]
 async fn an_end_from_outside_that_nobody_asked_for_is_a_loss() {
     let spec = spec(vec![run("echo > ready; exec sleep 600")]);
-    let rig = Rig::new(Kind::Processes, 34, &spec).unwrap();
+    let rig = Rig::new(Kind::Processes, 34, &spec);
     let finished = ended_from_outside(&rig).await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
     assert!(finished.reason.contains("from outside"), "{}", finished.reason);
@@ -293,7 +293,7 @@ fn forge(rig: &Rig, kind: FrameKind) {
 #[tokio::test]
 async fn job_that_forges_the_end_of_its_step_ends_only_that_step() {
     let steps = vec![run(&format!("{FORGE}; exit 1")), run("exit 7")];
-    let rig = Rig::new(Kind::Processes, 39, &spec(steps)).unwrap();
+    let rig = Rig::new(Kind::Processes, 39, &spec(steps));
     let outcome = wire::Outcome::Succeeded;
     forge(&rig, FrameKind::OrderOver { order: 1, exit_code: Some(0), signal: None, outcome, bad_files: 0 });
     let finished = rig.finish().await;
@@ -303,7 +303,7 @@ async fn job_that_forges_the_end_of_its_step_ends_only_that_step() {
 #[tokio::test]
 async fn job_that_forges_endless_events_fails() {
     let script = format!("while {FORGE}; do :; done");
-    let rig = Rig::new(Kind::Processes, 40, &spec(vec![run(&script)])).unwrap();
+    let rig = Rig::new(Kind::Processes, 40, &spec(vec![run(&script)]));
     forge(&rig, FrameKind::OrderStarted { order: 9 });
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Failed, "{finished:?}");
@@ -323,7 +323,7 @@ async fn timed_out_checkout_releases_the_mirror() {
     };
     let script = "echo mine > mine; while [ ! -e stop ]; do sleep 0.02; done; cat mine";
     let spec = spec(vec![checkout.clone(), checkout, run(script)]);
-    let mut rig = Rig::new(Kind::Processes, 41, &spec).unwrap();
+    let mut rig = Rig::new(Kind::Processes, 41, &spec);
     rig.pushed_to(url, &spec);
     let running = rig.begin(false);
     let accept = || async { tokio::time::timeout(PATIENCE, server.accept()).await.unwrap().unwrap().0 };
@@ -340,7 +340,7 @@ async fn timed_out_checkout_releases_the_mirror() {
 
 #[tokio::test]
 async fn attempt_is_lost_if_its_node_cannot_prepare_it() {
-    let rig = Rig::new(Kind::Processes, 42, &spec(vec![run("true")])).unwrap();
+    let rig = Rig::new(Kind::Processes, 42, &spec(vec![run("true")]));
     // A file is in the place of the attempt's directory.
     let directory = rig.logs.attempt_dir(rig.attempt);
     std::fs::create_dir_all(directory.parent().unwrap()).unwrap();
@@ -352,7 +352,7 @@ async fn attempt_is_lost_if_its_node_cannot_prepare_it() {
 
 #[tokio::test]
 async fn attempt_is_lost_if_its_log_cannot_be_written() {
-    let rig = Rig::new(Kind::Processes, 43, &spec(vec![run("echo lost; exec sleep 600")])).unwrap();
+    let rig = Rig::new(Kind::Processes, 43, &spec(vec![run("echo lost; exec sleep 600")]));
     // Writing to the log fails as on a full disk.
     std::fs::create_dir_all(rig.file("")).unwrap();
     std::os::unix::fs::symlink("/dev/full", rig.file("log")).unwrap();

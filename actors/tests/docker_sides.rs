@@ -1,5 +1,4 @@
-//! Tests services, container steps and caches of paths outside the workspace, in real containers (bad-input
-//! row 37). With `TROUPE_NO_DOCKER=1`, these tests are skipped and say so. Without an engine they fail.
+//! Tests services, container steps and caches of paths outside the workspace, in real containers (bad-input row 37).
 
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ const HEALTH: &str = "--health-cmd \"test -e /tmp/up\" --health-interval 100ms -
 
 #[tokio::test]
 async fn service_is_healthy_before_the_first_step_and_removed_with_the_job() {
-    let Some(pair) = Pair::new(Kind::Containers, 61) else { return };
+    let pair = Pair::new(Kind::Containers, 61);
     let steps = vec![run("wget -qO- http://web/who; wget -qO- http://web/who")];
     let job = JobSpec { services: vec![service("web", SLOW, HEALTH)], ..spec(steps) };
     let mut running = pair.begin(pair.place(pair.submit(push(MAIN), &[job]), 0, 0), false);
@@ -59,7 +58,7 @@ async fn service_is_healthy_before_the_first_step_and_removed_with_the_job() {
 
 #[tokio::test]
 async fn job_context_names_containers_as_the_engine_does() {
-    let Some(pair) = Pair::new(Kind::Containers, 70) else { return };
+    let pair = Pair::new(Kind::Containers, 70);
     let script = "echo ${{ job.services.web.ports[80] }} ${{ job.services.none.id }} ${{ job.status }}; \
                   echo ${{ job.container.network }} ${{ job.container.id }} ${{ job.services.web.id }}; \
                   touch begun; until test -e go; do sleep 0.1; done";
@@ -93,7 +92,7 @@ async fn job_context_names_containers_as_the_engine_does() {
 
 #[tokio::test]
 async fn exited_or_unhealthy_service_fails_the_job_with_its_log() {
-    let Some(pair) = Pair::new(Kind::Containers, 62) else { return };
+    let pair = Pair::new(Kind::Containers, 62);
     let ill = "--health-cmd \"echo no way; exit 1\" --health-interval 50ms --health-retries 2";
     for (one, words) in [
         (service("db", "echo last words; exit 3", HEALTH), &["ended with code 3", "db | last words"][..]),
@@ -113,7 +112,7 @@ async fn exited_or_unhealthy_service_fails_the_job_with_its_log() {
 
 #[tokio::test]
 async fn service_that_never_becomes_healthy_ends_at_the_job_timeout() {
-    let Some(pair) = Pair::new(Kind::Containers, 72) else { return };
+    let pair = Pair::new(Kind::Containers, 72);
     let never = "--health-cmd \"false\" --health-interval 1s --health-retries 600";
     let services = vec![service("db", "echo last words; sleep 600", never)];
     let job = JobSpec { services, timeout_seconds: 5, ..spec(vec![run("echo ran")]) };
@@ -126,7 +125,7 @@ async fn service_that_never_becomes_healthy_ends_at_the_job_timeout() {
 
 #[tokio::test]
 async fn services_end_after_a_cancel_and_after_a_kill() {
-    let Some(pair) = Pair::new(Kind::Containers, 63) else { return };
+    let pair = Pair::new(Kind::Containers, 63);
     let never = "--health-cmd \"false\" --health-interval 1s --health-retries 600";
     for (health, kill) in [(HEALTH, false), (never, false), (HEALTH, true), (never, true)] {
         let job = JobSpec {
@@ -163,7 +162,7 @@ async fn services_end_after_a_cancel_and_after_a_kill() {
 
 #[tokio::test]
 async fn restarted_node_adopts_a_job_with_its_services() {
-    let Some(mut pair) = Pair::new(Kind::Containers, 64) else { return };
+    let mut pair = Pair::new(Kind::Containers, 64);
     let steps =
         vec![run("touch begun; until test -e go; do sleep 0.1; done"), run("wget -qO- http://web/who")];
     let job = JobSpec { services: vec![service("web", SLOW, HEALTH)], ..spec(steps) };
@@ -203,7 +202,7 @@ async fn restarted_node_adopts_a_job_with_its_services() {
 
 #[tokio::test]
 async fn service_is_restarted_if_its_node_died_before_the_job_started() {
-    let Some(mut pair) = Pair::new(Kind::Containers, 65) else { return };
+    let mut pair = Pair::new(Kind::Containers, 65);
     let gate = "--health-cmd \"test -e /go\" --health-interval 100ms --health-retries 600";
     let steps = vec![run("echo ran")];
     let job = JobSpec { services: vec![service("web", "sleep 600", gate)], ..spec(steps) };
@@ -244,7 +243,7 @@ async fn one(pair: &Pair, not: Option<&str>) -> String {
 /// The next job of the repository would find the files that a fork leaves in a volume.
 #[tokio::test]
 async fn fork_run_gets_no_volumes_of_the_repository() {
-    let Some(pair) = Pair::new(Kind::Containers, 69) else { return };
+    let pair = Pair::new(Kind::Containers, 69);
     let container = Container { volumes: vec!["data:/data".to_owned()], ..Container::default() };
     let job = JobSpec { container, ..spec(vec![run("touch /data/x; ls /data")]) };
     let (finished, log) = pair.alone(push(MAIN), 0, job.clone()).await;
@@ -257,7 +256,7 @@ async fn fork_run_gets_no_volumes_of_the_repository() {
 
 #[tokio::test]
 async fn container_step_uses_the_job_workspace() {
-    let Some(pair) = Pair::new(Kind::Containers, 66) else { return };
+    let pair = Pair::new(Kind::Containers, 66);
     let script = "-c 'pwd; cat made; echo there > /github/workspace/back; echo $INPUT_X; echo n=5 >> $GITHUB_OUTPUT; \
                   echo V=6 >> $GITHUB_ENV; test -s $GITHUB_EVENT_PATH && echo event; ls /troupe'";
     let mut one = docker(&[("entrypoint", "sh"), ("args", script), ("x", "in")]);
@@ -281,7 +280,7 @@ async fn container_step_uses_the_job_workspace() {
 /// Row 37: the engine follows links of the machine in what it mounts.
 #[tokio::test]
 async fn links_planted_by_a_job_do_not_mount_host_files_into_step_containers() {
-    let Some(pair) = Pair::new(Kind::Containers, 71) else { return };
+    let pair = Pair::new(Kind::Containers, 71);
     let machine = tempfile::tempdir().expect("a directory");
     std::fs::write(machine.path().join("secret"), "of the machine").expect("it is written");
     let plant = format!(
@@ -301,7 +300,7 @@ async fn links_planted_by_a_job_do_not_mount_host_files_into_step_containers() {
 
 #[tokio::test]
 async fn ci_defaults_to_true_in_every_kind_of_step() {
-    let Some(pair) = Pair::new(Kind::Containers, 73) else { return };
+    let pair = Pair::new(Kind::Containers, 73);
     let shown = || vec![run("echo run $CI"), docker(&[("args", "sh -c 'echo docker $CI'")])];
     let (_, log) = pair.alone(push(MAIN), 0, with_expressions(shown())).await;
     assert_eq!(log, "run true\ndocker true\n");
@@ -312,7 +311,7 @@ async fn ci_defaults_to_true_in_every_kind_of_step() {
 
 #[tokio::test]
 async fn container_step_ends_when_its_job_is_cancelled() {
-    let Some(pair) = Pair::new(Kind::Containers, 67) else { return };
+    let pair = Pair::new(Kind::Containers, 67);
     let steps = vec![docker(&[("args", "sh -c 'echo runs > up; sleep 600'")])];
     let given = pair.place(pair.submit(push(MAIN), &[with_expressions(steps)]), 0, 0);
     let up = pair.nodes[0].logs.attempt_dir(given.attempt).join("workspace/up");
@@ -334,7 +333,7 @@ async fn container_step_ends_when_its_job_is_cancelled() {
 
 #[tokio::test]
 async fn cache_of_the_home_directory_is_restored_on_another_node() {
-    let Some(pair) = Pair::new(Kind::Containers, 68) else { return };
+    let pair = Pair::new(Kind::Containers, 68);
     let paths = "~/.deps\n/opt/tool/*/bin\nkept\n!~/.deps/skip";
     let job = || {
         let cache = native(Native::Cache, &[("key", "k"), ("path", paths)]);

@@ -1,6 +1,7 @@
 //! Tests a single node from a submitted run to its end, through queue, gateway and runners. Run only one node
 //! per test process.
 
+mod disk_space;
 mod placement;
 
 use std::fs::{self, File};

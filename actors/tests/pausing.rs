@@ -39,12 +39,12 @@ async fn pauses_and_goes_on(kind: Kind, number: u64) {
     let (path, steps) = ("act".to_owned(), vec![run(SCRIPT), run("echo again")]);
     let action =
         Action::Composite { path, inputs: Vec::new(), steps, outputs: Vec::new(), source: None.into() };
-    let limited = StepSpec { timeout_minutes: "0.033".to_owned(), action, ..StepSpec::default() };
-    let job = JobSpec { timeout_seconds: 2, expressions: true, ..spec(vec![limited]) };
-    let Some(mut rig) = Rig::new(kind, number, &job) else { return };
-    let began = Instant::now();
+    let limited = StepSpec { timeout_minutes: "0.1".to_owned(), action, ..StepSpec::default() };
+    let job = JobSpec { timeout_seconds: 6, expressions: true, ..spec(vec![limited]) };
+    let mut rig = Rig::new(kind, number, &job);
     let mut running = rig.begin(false);
     paused(&rig, &mut running).await;
+    let since = Instant::now();
     if matches!(kind, Kind::Containers) {
         assert_eq!(rig.containers().await[0].1, FoundState::Paused);
         // The restarted node finds the container paused, and knows since when.
@@ -53,9 +53,9 @@ async fn pauses_and_goes_on(kind: Kind, number: u64) {
         running = rig.begin(true);
         stands_still(&mut running, true).await;
     }
-    while began.elapsed() < Duration::from_secs(4) {
+    while since.elapsed() < Duration::from_secs(6) {
         assert!(running.lives.try_join_next().is_none(), "it ended while it was paused");
-        tokio::task::yield_now().await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     rig.paused.send_replace(false);
     stands_still(&mut running, false).await;
@@ -77,7 +77,7 @@ async fn pause_of_a_container_does_not_count_towards_time_limits_after_a_restart
 
 async fn is_ended(kind: Kind, number: u64) {
     for (more, wanted) in [(0, Outcome::Cancelled), (1, Outcome::Lost)] {
-        let Some(rig) = Rig::new(kind, number + more, &spec(vec![run(SCRIPT)])) else { return };
+        let rig = Rig::new(kind, number + more, &spec(vec![run(SCRIPT)]));
         let mut running = rig.begin(false);
         paused(&rig, &mut running).await;
         match wanted {
@@ -104,9 +104,7 @@ async fn paused_container_can_be_cancelled_and_killed() {
 
 #[tokio::test]
 async fn attempt_of_a_paused_run_does_not_start() {
-    let Some(rig) = Rig::new(Kind::Processes, 66, &spec(vec![run("echo > began; echo done")])) else {
-        return;
-    };
+    let rig = Rig::new(Kind::Processes, 66, &spec(vec![run("echo > began; echo done")]));
     rig.paused.send_replace(true);
     let mut running = rig.begin(false);
     stands_still(&mut running, true).await;

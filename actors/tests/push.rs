@@ -1,6 +1,5 @@
-//! Tests one node from an accepted push to finished jobs: expansion from a real git server, checkout and run,
-//! as plain processes and in containers. The state is in memory. With `TROUPE_NO_DOCKER=1`, the tests with
-//! containers are skipped and say so.
+//! Tests one node from an accepted push to finished jobs: expansion from a real git server, checkout and run, as plain
+//! processes and in containers. The state is in memory.
 
 mod notifications;
 mod reruns;
@@ -374,19 +373,11 @@ async fn values_computed_from_a_run_number_match_the_final_number() {
 
 #[tokio::test]
 async fn push_is_built_in_containers() {
-    if std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-        println!("skipped: TROUPE_NO_DOCKER is set");
-        return;
-    }
     pushed(true).await;
 }
 
 #[tokio::test]
 async fn checkout_belongs_to_the_image_user() {
-    if std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-        println!("skipped: TROUPE_NO_DOCKER is set");
-        return;
-    }
     let image = format!("troupe/as-a-user-{}:local", std::process::id());
     let docker =
         |args: &[&str]| assert!(Process::new("docker").args(args).output().unwrap().status.success());
@@ -461,10 +452,7 @@ async fn javascript_action_of_another_repository_runs_around_the_steps() {
     let dir = tempfile::tempdir().unwrap();
     let found = Process::new("sh").args(["-c", "command -v node"]).output().unwrap();
     let node = String::from_utf8(found.stdout).unwrap();
-    if node.trim().is_empty() {
-        println!("skipped: there is no Node.js here");
-        return;
-    }
+    assert!(found.status.success(), "this test needs Node.js");
     std::fs::create_dir_all(dir.path().join("provided/node20/bin")).unwrap();
     std::os::unix::fs::symlink(node.trim(), dir.path().join("provided/node20/bin/node")).unwrap();
     let steps =
@@ -474,10 +462,6 @@ async fn javascript_action_of_another_repository_runs_around_the_steps() {
 
 #[tokio::test]
 async fn composite_and_docker_actions_of_another_repository_run_in_containers() {
-    if std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-        println!("skipped: TROUPE_NO_DOCKER is set");
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let steps = "[{id: s, uses: acme/tools/steps@v1}, {id: b, uses: acme/tools/built@v1, with: {to: '${{ steps.s.outputs.it }}'}}, {run: 'echo ${{ steps.b.outputs.it }}'}]";
     let log = used(dir.path(), true, steps).await;

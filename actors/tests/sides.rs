@@ -13,7 +13,7 @@ use crate::support::pair::{Kind, Pair, event, native, push, run, spec};
 const MAIN: &str = "refs/heads/main";
 
 fn pair(number: u64) -> Pair {
-    Pair::new(Kind::Processes, number).expect("processes are always wanted")
+    Pair::new(Kind::Processes, number)
 }
 
 fn upload(with: &[(&str, &str)]) -> StepSpec {

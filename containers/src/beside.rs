@@ -13,6 +13,7 @@ use domain::{AttemptId, Fence, RepoId, Resources};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
+use super::eviction::{Eviction, Usage};
 use super::options::{self, ContainerOptions};
 use super::{ContainerId, Device, Error, Exit, Lease, Mount};
 
@@ -265,8 +266,15 @@ pub trait Beside: Send + Sync {
         tar: BoxStream<'static, std::io::Result<Bytes>>,
     ) -> BoxFuture<'a, Result<(), Error>>;
     fn made_with<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<MadeWith, Error>>;
-    /// Removes volumes of repositories that `used` says are no longer needed, and built images that no job has
-    /// asked for lately.
+    /// Removes images and volumes that this node brought, least recently used first, while they exceed the budget or
+    /// the disk is low. Tells `removed` of each. What a container has stays, and so do the images in `needed` and
+    /// those of the node's configuration.
+    fn evict<'a>(
+        &'a self,
+        needed: &'a [String],
+        removed: &'a (dyn Fn(Eviction) + Sync),
+    ) -> BoxFuture<'a, Result<Usage, Error>>;
+    /// Removes volumes of repositories that `used` says are no longer needed.
     fn forget_volumes<'a>(
         &'a self,
         used: &'a (dyn Fn(RepoId) -> bool + Sync),

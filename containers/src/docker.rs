@@ -7,20 +7,24 @@ mod body;
 mod build;
 mod devices;
 mod dockerfile;
+mod evict;
 #[cfg(test)]
 mod golden;
 mod guard;
 mod images;
+mod ledger;
+mod lines;
 mod look;
 mod networks;
 mod own_engine;
 mod parcel;
 mod private;
+mod volume_sizes;
 mod whole;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bollard::errors::Error as Bollard;
@@ -36,8 +40,11 @@ use tokio::sync::Mutex;
 
 use self::blame::{request_error, start_error, status, words};
 use self::build::Builds;
+use self::evict::Evictor;
 use self::images::Images;
+use self::ledger::Ledger;
 use self::networks::network_of;
+use super::eviction::Budget;
 use super::options::ContainerOptions;
 use super::{
     Beside, ContainerId, ContainerSpec, Error, Executor, Exit, Found, FoundState, Lease, Part, Reachable,
@@ -73,8 +80,10 @@ pub struct DockerOptions {
     pub own_images: Vec<String>,
     /// File that remembers which images were pulled with credentials. None forgets them when this process ends.
     pub private_images: Option<PathBuf>,
-    /// A built image is removed when no job has asked for it for this long.
-    pub keep_built: Duration,
+    /// File that remembers which images and volumes this node brought. None forgets them when this process ends.
+    pub ledger: Option<PathBuf>,
+    /// When what this node brought is removed.
+    pub budget: Budget,
     /// Capabilities of a Docker engine that a job gets.
     pub engine_capabilities: Vec<String>,
 }
@@ -90,7 +99,8 @@ impl Default for DockerOptions {
             reachable: None,
             own_images: Vec::new(),
             private_images: None,
-            keep_built: Duration::from_secs(7 * 24 * 3600),
+            ledger: None,
+            budget: Budget::default(),
             engine_capabilities: vec!["ALL".to_owned()],
         }
     }
@@ -104,6 +114,9 @@ struct Engine {
     init: PathBuf,
     images: Images,
     builds: Builds,
+    ledger: Arc<Ledger>,
+    budget: Budget,
+    evictor: Mutex<Evictor>,
     answer: Duration,
     user: Option<String>,
     reachable: Option<Vec<Reachable>>,
@@ -124,13 +137,17 @@ impl Engine {
             None => Docker::connect_with_defaults(),
         };
         let docker = docker?.with_timeout(*answer);
-        let images = Images::new(docker.clone(), options);
+        let ledger = Arc::new(Ledger::open(options.ledger.clone()));
+        let images = Images::new(docker.clone(), options, Arc::clone(&ledger));
         Ok(Self {
             docker,
             node,
             init,
             images,
-            builds: Builds::new(options.keep_built),
+            builds: Builds::default(),
+            ledger,
+            budget: options.budget,
+            evictor: Mutex::default(),
             answer: *answer,
             user: user.clone(),
             reachable: reachable.clone(),

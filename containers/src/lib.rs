@@ -2,6 +2,7 @@
 
 pub mod beside;
 mod docker;
+pub mod eviction;
 mod fake;
 pub mod init_binary;
 pub mod options;
@@ -148,6 +149,9 @@ pub enum Error {
         /// The engine's own error text.
         why: String,
     },
+    /// The image was here a moment ago. Has the engine's own error text.
+    #[error("the image was removed from this node before it was used: {0}")]
+    ImageGone(String),
     /// The engine does not answer, or reports an internal error. Worth a retry.
     #[error("Docker daemon unavailable: {0}; check that it is running and healthy")]
     Unreachable(String),

@@ -1,6 +1,5 @@
-//! Tests containers beside the job's own, with a real engine (bad-input row 37): services, container steps,
-//! volumes, and copying files. With `TROUPE_NO_DOCKER=1`, these tests are skipped and say so. Without an
-//! engine they fail.
+//! Tests containers beside the job's own, with a real engine (bad-input row 37): services, container steps, volumes,
+//! and copying files.
 
 use std::fs;
 use std::process::Command;
@@ -27,7 +26,7 @@ impl Bench {
         Ok(fs::write(self.dir.path().join(permit::FILE), permit.encode())?)
     }
 
-    fn beside(&self, part: Part, command: &[&str], options: &str) -> Result<BesideSpec> {
+    pub fn beside(&self, part: Part, command: &[&str], options: &str) -> Result<BesideSpec> {
         self.permit(u64::MAX)?;
         Ok(BesideSpec {
             attempt: self.attempt,
@@ -68,7 +67,7 @@ fn service(name: &str) -> Part {
 
 #[tokio::test]
 async fn service_is_reachable_by_name_and_listed_with_its_attempt() -> Result {
-    let Some(bench) = Bench::new(21, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(21, DockerOptions::default())?;
     let health =
         "--health-cmd 'test -e /tmp/up' --health-interval 100ms --health-retries 600 --network-alias other";
     let script = "echo $WHO > /tmp/who; httpd -p 8080 -h /tmp; until test -e /tmp/go; do sleep 0.1; done; touch /tmp/up; sleep 600";
@@ -94,7 +93,7 @@ async fn service_is_reachable_by_name_and_listed_with_its_attempt() -> Result {
 /// The node was away in the meantime.
 #[tokio::test]
 async fn step_output_is_read_again_from_the_start_after_a_node_restart() -> Result {
-    let Some(bench) = Bench::new(28, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(28, DockerOptions::default())?;
     let script = "echo one; until test -e /tmp/go; do sleep 0.05; done; echo two >&2; exit 3";
     let spec = bench.beside(Part::Step(4), &["sh", "-c", script], "")?;
     let (id, mut output) = bench.executor.start_beside(spec.clone(), true).await?;
@@ -116,7 +115,7 @@ async fn step_output_is_read_again_from_the_start_after_a_node_restart() -> Resu
 
 #[tokio::test]
 async fn service_ends_with_the_permit_of_its_job() -> Result {
-    let Some(bench) = Bench::new(22, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(22, DockerOptions::default())?;
     let spec = bench.beside(service("db"), &["sh", "-c", "setsid sleep 600 & echo up; sleep 600"], "")?;
     let (db, output) = bench.executor.start_beside(spec, true).await?;
     // The output starts with its first byte.
@@ -134,7 +133,7 @@ async fn service_ends_with_the_permit_of_its_job() -> Result {
 
 #[tokio::test]
 async fn unhealthy_or_ended_service_is_reported_with_its_last_output() -> Result {
-    let Some(bench) = Bench::new(23, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(23, DockerOptions::default())?;
     let ill = "--health-cmd 'echo no way; exit 1' --health-interval 50ms --health-retries 2";
     let spec = bench.beside(service("ill"), &["sleep", "600"], ill)?;
     let (id, _) = bench.executor.start_beside(spec, false).await?;
@@ -157,7 +156,7 @@ async fn unhealthy_or_ended_service_is_reported_with_its_last_output() -> Result
 
 #[tokio::test]
 async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
-    let Some(bench) = Bench::new(24, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(24, DockerOptions::default())?;
     let options = "--hostname db --user 99:98 --workdir /tmp --shm-size 1m --tmpfs /scratch:size=1m \
                    --ulimit nofile=77:78 --memory 32m --cpus 0.25 --label a=b --read-only -e X='1 2'";
     let script =
@@ -195,7 +194,7 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
 
 #[tokio::test]
 async fn volume_outlives_its_container_and_belongs_to_one_repository() -> Result {
-    let Some(bench) = Bench::new(25, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(25, DockerOptions::default())?;
     let run = async |step: u16, repo: u128, script: &str| -> Result<String> {
         let mut spec = bench.beside(Part::Step(step), &["sh", "-c", script], "")?;
         spec.extras.volumes = vec![Volume::parse("data:/data", Some(RepoId(repo)))?];
@@ -220,7 +219,7 @@ async fn volume_outlives_its_container_and_belongs_to_one_repository() -> Result
 
 #[tokio::test]
 async fn files_are_copied_from_and_to_a_container() -> Result {
-    let Some(bench) = Bench::new(26, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(26, DockerOptions::default())?;
     let spec = bench.beside(
         Part::Step(0),
         &["sh", "-c", "mkdir -p /srv/.x; echo hello > /srv/.x/y; echo up; sleep 600"],

@@ -1,6 +1,5 @@
-//! Tests the behaviour of the real engine that the executor depends on: messages, timeouts and networks.
-//! Images are derived from the one that scripts/base-image.sh builds. With `TROUPE_NO_DOCKER=1`, these tests
-//! are skipped and say so. Without an engine they fail.
+//! Tests the behaviour of the real engine that the executor depends on: messages, timeouts and networks. Images are
+//! derived from the one that scripts/base-image.sh builds.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use crate::container::{Bench, IMAGE, Result, said};
 
 #[tokio::test]
 async fn image_with_an_unknown_user_is_refused_with_the_engine_message() -> Result {
-    let Some(mut bench) = Bench::new(21, DockerOptions::default())? else { return Ok(()) };
+    let mut bench = Bench::new(21, DockerOptions::default())?;
     bench.plan("true", 500)?;
     let image = bench.image("USER ghost")?;
     bench.executor.ensure_image(&image).await?;
@@ -28,7 +27,7 @@ async fn image_with_an_unknown_user_is_refused_with_the_engine_message() -> Resu
 
 #[tokio::test]
 async fn impossible_limits_are_refused_with_the_engine_message() -> Result {
-    let Some(bench) = Bench::new(22, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(22, DockerOptions::default())?;
     bench.plan("true", 500)?;
     let resources = Resources { cpu_millis: 500, memory_mib: 1 };
     let error = bench.executor.start(ContainerSpec { resources, ..bench.spec(IMAGE, 0) }).await;
@@ -38,7 +37,7 @@ async fn impossible_limits_are_refused_with_the_engine_message() -> Result {
 
 #[tokio::test]
 async fn missing_image_at_start_is_not_the_jobs_fault() -> Result {
-    let Some(bench) = Bench::new(23, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(23, DockerOptions::default())?;
     bench.plan("true", 500)?;
     let error = bench.executor.start(bench.spec("troupe/never-there:local", 0)).await;
     assert!(matches!(&error, Err(Error::Machine { why, .. }) if why.contains("No such image")), "{error:?}");
@@ -48,7 +47,7 @@ async fn missing_image_at_start_is_not_the_jobs_fault() -> Result {
 #[tokio::test]
 async fn wait_and_stop_are_not_limited_by_the_answer_timeout() -> Result {
     let options = DockerOptions { answer: Duration::from_secs(1), ..DockerOptions::default() };
-    let Some(bench) = Bench::new(24, options)? else { return Ok(()) };
+    let bench = Bench::new(24, options)?;
     // The job takes longer to end than the executor waits for other answers.
     bench.plan("trap '' TERM; echo > ready; while true; do sleep 0.1; done", 3000)?;
     // Start it with an executor that has the usual timeout. The impatient one then finds the container.
@@ -71,7 +70,7 @@ async fn wait_and_stop_are_not_limited_by_the_answer_timeout() -> Result {
 
 #[tokio::test]
 async fn removed_network_is_created_again_and_the_slot_is_listed() -> Result {
-    let Some(bench) = Bench::new(25, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(25, DockerOptions::default())?;
     bench.plan("true", 500)?;
     // The container was created and not started, because its node died. Then someone removed its unused
     // network.

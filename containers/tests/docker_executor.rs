@@ -1,6 +1,5 @@
-//! Tests the Docker executor with a real engine and the image that scripts/base-image.sh builds (bad-input
-//! rows 37, 40, 41). With `TROUPE_NO_DOCKER=1`, these tests are skipped and say so. Without an engine they
-//! fail.
+//! Tests the Docker executor with a real engine and the image that scripts/base-image.sh builds (bad-input rows 37, 40,
+//! 41).
 
 use std::fs;
 use std::path::PathBuf;
@@ -60,7 +59,7 @@ fn outcome(events: &[FrameKind]) -> Option<Outcome> {
 
 #[tokio::test]
 async fn job_runs_and_its_log_and_exit_code_are_kept() -> Result {
-    let Some(bench) = Bench::new(1, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(1, DockerOptions::default())?;
     bench.executor.ensure_image(IMAGE).await?;
     bench.plan("echo \"$GREETING\"; pwd; echo made > file; cat file; exit 3", 500)?;
     let id = bench.executor.start(bench.spec(IMAGE, 0)).await?;
@@ -91,7 +90,7 @@ async fn job_runs_and_its_log_and_exit_code_are_kept() -> Result {
 
 #[tokio::test]
 async fn containers_have_safe_defaults_and_no_access_to_the_engine() -> Result {
-    let Some(bench) = Bench::new(2, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(2, DockerOptions::default())?;
     bench.plan(
         "ls /var/run/docker.sock /run/docker.sock 2>/dev/null || true; id -u; grep CapEff /proc/self/status",
         500,
@@ -124,7 +123,7 @@ async fn containers_have_safe_defaults_and_no_access_to_the_engine() -> Result {
 
 #[tokio::test]
 async fn networks_of_removed_slots_are_removed_unless_in_use() -> Result {
-    let Some(bench) = Bench::new(12, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(12, DockerOptions::default())?;
     let networks = || -> Result<Vec<String>> {
         let label = format!("label=troupe.node={}", bench.node);
         let out = Command::new("docker")
@@ -151,7 +150,7 @@ async fn networks_of_removed_slots_are_removed_unless_in_use() -> Result {
 
 #[tokio::test]
 async fn step_that_ignores_sigterm_is_killed() -> Result {
-    let Some(bench) = Bench::new(3, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(3, DockerOptions::default())?;
     bench.plan("trap '' TERM; echo ready > ready; while true; do sleep 1; done", 500)?;
     let id = bench.executor.start(bench.spec(IMAGE, 0)).await?;
     let ready: PathBuf = bench.dir.path().join("workspace/ready");
@@ -171,7 +170,7 @@ async fn step_that_ignores_sigterm_is_killed() -> Result {
 
 #[tokio::test]
 async fn unavailable_image_is_reported_with_the_engines_message() -> Result {
-    let Some(bench) = Bench::new(4, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(4, DockerOptions::default())?;
     // Nothing listens on this port, like a registry that is down.
     let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let image = format!("127.0.0.1:{port}/absent:1");
@@ -185,7 +184,7 @@ async fn unavailable_image_is_reported_with_the_engines_message() -> Result {
 
 #[tokio::test]
 async fn step_that_exceeds_the_memory_limit_is_killed_and_fails_the_job() -> Result {
-    let Some(bench) = Bench::new(5, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(5, DockerOptions::default())?;
     bench.plan("dd if=/dev/zero of=/dev/null bs=200M count=1", 500)?;
     let id = bench.executor.start(bench.spec(IMAGE, 0)).await?;
     bench.executor.wait(&id).await?;
@@ -239,7 +238,7 @@ const SPARC: &[u8] = b"\x7fELF\x01\x02\x01\0\0\0\0\0\0\0\0\0\0\x02\0\x02\0\0\0\x
 
 #[tokio::test]
 async fn unusable_image_is_reported_and_the_next_job_runs() -> Result {
-    let Some(bench) = Bench::new(6, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(6, DockerOptions::default())?;
     let other = [SPARC, &[0; 4096]].concat();
     for (name, files, change, said) in [
         ("empty", &[][..], "ENV A=b", "sh not found in the image"),
@@ -275,7 +274,7 @@ async fn unusable_image_is_reported_and_the_next_job_runs() -> Result {
 
 #[tokio::test]
 async fn container_without_a_lease_is_created_and_not_started() -> Result {
-    let Some(bench) = Bench::new(10, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(10, DockerOptions::default())?;
     bench.plan("true", 1000)?;
     let late = Lease { until: watch::channel(Some(Instant::now())).1, kill: CancellationToken::new() };
     let given_up = lease();
@@ -293,7 +292,7 @@ async fn container_without_a_lease_is_created_and_not_started() -> Result {
 
 #[tokio::test]
 async fn pausing_and_resuming_twice_is_no_error() -> Result {
-    let Some(bench) = Bench::new(11, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(11, DockerOptions::default())?;
     bench.plan("sleep 600", 100)?;
     let id = bench.executor.start(bench.spec(IMAGE, 0)).await?;
     bench.executor.unpause(&id).await?;

@@ -1,5 +1,4 @@
-//! Tests building images and looking into them, with a real engine. With `TROUPE_NO_DOCKER=1`, these tests
-//! are skipped and say so. Without an engine they fail.
+//! Tests building images and looking into them, with a real engine.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ const MOST: Resources = Resources { cpu_millis: 500, memory_mib: 3072 };
 
 impl Bench {
     /// Writes a directory with a Dockerfile that begins with the usual image.
-    fn action(&self, name: &str, instructions: &str) -> Result<PathBuf> {
+    pub fn action(&self, name: &str, instructions: &str) -> Result<PathBuf> {
         let directory = self.dir.path().join(name);
         fs::create_dir(&directory)?;
         fs::write(directory.join("say"), "hello\n")?;
@@ -36,7 +35,7 @@ impl Bench {
 
 #[tokio::test]
 async fn same_content_is_built_once() -> Result {
-    let Some(bench) = Bench::new(31, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(31, DockerOptions::default())?;
     let steps = "COPY say /\nRUN cat /say /say > /twice && echo in a step\nLABEL troupe.node=other";
     let (one, two) = (bench.action("one", steps)?, bench.action("two", steps)?);
     let (first, second) = tokio::join!(bench.build(&one, "Dockerfile"), bench.build(&two, "Dockerfile"));
@@ -55,7 +54,7 @@ async fn same_content_is_built_once() -> Result {
 
 #[tokio::test]
 async fn failed_build_is_refused_with_the_engine_message() -> Result {
-    let Some(bench) = Bench::new(32, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(32, DockerOptions::default())?;
     let bad = bench.action("bad", "RUN echo what went wrong; exit 3")?;
     let (failed, heard) = bench.build(&bad, "Dockerfile").await;
     let refused = |failed: &std::result::Result<String, Error>, words: &str| matches!(failed, Err(Error::Refused { why, .. }) if why.contains(words));
@@ -71,7 +70,7 @@ async fn failed_build_is_refused_with_the_engine_message() -> Result {
 
 #[tokio::test]
 async fn build_has_a_network_of_its_own_that_is_removed_with_the_slots() -> Result {
-    let Some(bench) = Bench::new(33, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(33, DockerOptions::default())?;
     let action = bench.action("action", "RUN ip -4 -o addr show eth0 | awk '{ print \"at \" $4 }'")?;
     let (built, heard) = bench.build(&action, "Dockerfile").await;
     built?;
@@ -88,7 +87,7 @@ async fn build_has_a_network_of_its_own_that_is_removed_with_the_slots() -> Resu
 
 #[tokio::test]
 async fn steps_of_a_build_have_the_limits_of_the_job() -> Result {
-    let Some(bench) = Bench::new(37, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(37, DockerOptions::default())?;
     // The files of cgroups 2, then those of cgroups 1.
     let limits = "cd /sys/fs/cgroup; cat memory.max cpu.max || \
          cat memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us";
@@ -101,7 +100,7 @@ async fn steps_of_a_build_have_the_limits_of_the_job() -> Result {
 
 #[tokio::test]
 async fn stages_and_images_are_found_by_the_engine() -> Result {
-    let Some(bench) = Bench::new(38, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(38, DockerOptions::default())?;
     let steps = format!(
         "RUN echo one \\\n  # a comment\n  > /one\nFROM {IMAGE} AS two\nCOPY --from=0 /one /\n\
          ARG OF=/one\nADD say $OF-said\nFROM two\nCOPY --from={IMAGE} /bin/sh /sh\nRUN cat /one /one-said"
@@ -122,7 +121,7 @@ async fn stages_and_images_are_found_by_the_engine() -> Result {
 
 #[tokio::test]
 async fn cancelled_build_ends_in_the_engine() -> Result {
-    let Some(bench) = Bench::new(36, DockerOptions::default())? else { return Ok(()) };
+    let bench = Bench::new(36, DockerOptions::default())?;
     let action = bench.action("action", "RUN echo started; sleep 100")?;
     let begun = tokio::sync::Notify::new();
     let hear = |text: Vec<u8>| {
@@ -147,17 +146,9 @@ async fn cancelled_build_ends_in_the_engine() -> Result {
 }
 
 #[tokio::test]
-async fn built_image_is_removed_when_no_job_asks_for_it() -> Result {
-    let options = DockerOptions { keep_built: Duration::ZERO, ..DockerOptions::default() };
-    let Some(bench) = Bench::new(34, options)? else { return Ok(()) };
+async fn built_image_is_removed_with_its_node() -> Result {
+    let bench = Bench::new(34, DockerOptions::default())?;
     let action = bench.action("action", "COPY say /")?;
-    let name = bench.build(&action, "Dockerfile").await.0?;
-    let user = said(&["create", &name, "true"])?;
-    bench.executor.forget_volumes(&|_| true).await?;
-    said(&["image", "inspect", &name])?;
-    said(&["rm", &user])?;
-    bench.executor.forget_volumes(&|_| true).await?;
-    assert!(said(&["image", "inspect", &name]).is_err());
     let name = bench.build(&action, "Dockerfile").await.0?;
     assert_eq!(bench.executor.remove_all().await?.last(), Some(&format!("the image {name}")));
     assert_eq!(bench.executor.remove_all().await?, [""; 0]);
@@ -166,7 +157,7 @@ async fn built_image_is_removed_when_no_job_asks_for_it() -> Result {
 
 #[tokio::test]
 async fn files_of_an_image_are_found_before_it_runs() -> Result {
-    let Some(mut bench) = Bench::new(35, DockerOptions::default())? else { return Ok(()) };
+    let mut bench = Bench::new(35, DockerOptions::default())?;
     // A crash has left the container of an earlier look.
     let left = format!("troupe-{}-look", bench.node);
     said(&["create", "--name", &left, IMAGE, "true"])?;
@@ -176,9 +167,6 @@ async fn files_of_an_image_are_found_before_it_runs() -> Result {
     }
     assert!(said(&["container", "inspect", &left]).is_err(), "the last look has left its container");
     let absent = bench.executor.image_has("troupe/never-there:local", "/bin/sh").await;
-    assert!(
-        matches!(&absent, Err(Error::Machine { why, .. }) if why.contains("No such image")),
-        "{absent:?}"
-    );
+    assert!(matches!(&absent, Err(Error::ImageGone(why)) if why.contains("No such image")), "{absent:?}");
     Ok(())
 }

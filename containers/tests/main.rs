@@ -3,6 +3,7 @@
 mod container;
 mod docker_beside;
 mod docker_engine;
+mod docker_eviction;
 mod docker_executor;
 mod docker_images;
 mod docker_stub;

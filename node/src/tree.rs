@@ -15,6 +15,7 @@ use actors::runner::{Sources, reaper};
 use actors::supervisor::Policy;
 use actors::{bulk, gateway, queue, runner};
 use buckets::Bucket;
+use containers::eviction::Budget;
 use containers::init_binary;
 use containers::{DockerExecutor, DockerOptions, Executor, FakeExecutor, Reachable};
 use copies::ClusterStorage;
@@ -250,6 +251,14 @@ fn docker_options(config: &Config, data: &Path) -> DockerOptions {
         own_images: config.runner.images.values().chain([&config.runner.default_image]).cloned().collect(),
         engine_capabilities: config.runner.engine_capabilities.clone(),
         private_images: Some(data.join("private-images")),
+        ledger: Some(data.join("brought")),
+        budget: Budget {
+            bytes: Some(config.runner.disk_budget_mib << 20).filter(|bytes| *bytes > 0),
+            low: Some(config.runner.disk_low_mib << 20).filter(|bytes| *bytes > 0),
+            // Below this, the node takes no copies from others.
+            reserve: 4 * (config.raft.min_free_mib << 20),
+            ..Budget::default()
+        },
         ..DockerOptions::default()
     }
 }

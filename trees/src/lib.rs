@@ -15,8 +15,7 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, openat, openat2, statat};
 use rustix::io::Errno;
 
-pub use remove::remove_at;
-pub use remove::remove_tree;
+pub use remove::{remove_at, remove_tree, remove_tree_until};
 
 /// Maximum number of directories that one walk or removal keeps open.
 const OPEN_AT_ONCE: usize = 32;

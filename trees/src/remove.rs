@@ -17,12 +17,17 @@ const LOOKS: usize = 16;
 
 /// Removes `path` if it exists. Its parent directory must be trusted. Blocking.
 pub fn remove_tree(path: &Path) -> io::Result<()> {
+    remove_tree_until(path, &|| false)
+}
+
+/// As [`remove_tree`], but gives up with [`io::ErrorKind::Interrupted`] as soon as `stop` returns true.
+pub fn remove_tree_until(path: &Path, stop: &dyn Fn() -> bool) -> io::Result<()> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a path that can be removed"));
     };
     let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
     match rustix::fs::open(parent, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()) {
-        Ok(parent) => remove_at(parent.as_fd(), &CString::new(name.as_bytes())?),
+        Ok(parent) => remove_at_until(parent.as_fd(), &CString::new(name.as_bytes())?, stop),
         Err(Errno::NOENT) => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -34,12 +39,19 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
 /// each only once, and removed there. Root can ignore permissions; for other users, their own directories are
 /// made writable first.
 pub fn remove_at(parent: BorrowedFd<'_>, name: &CStr) -> io::Result<()> {
+    remove_at_until(parent, name, &|| false)
+}
+
+fn remove_at_until(parent: BorrowedFd<'_>, name: &CStr, stop: &dyn Fn() -> bool) -> io::Result<()> {
     if unlink(parent, name)? {
         return Ok(());
     }
     let mut removal = Removal { parent, open: Vec::new(), moved: 0 };
     removal.enter(name.to_owned())?;
     while !removal.open.is_empty() {
+        if stop() {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
         removal.step()?;
     }
     Ok(())
@@ -210,6 +222,20 @@ mod tests {
         symlink(&outside, &tree)?;
         remove_tree(&tree)?;
         assert!(!tree.is_symlink() && outside.join("kept").exists());
+        Ok(())
+    }
+
+    #[test]
+    fn a_stopped_removal_is_finished_by_the_next() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let tree = dir.path().join("tree");
+        fs::create_dir(&tree)?;
+        nest(&tree, 100)?;
+        let steps = std::cell::Cell::new(0);
+        let stopped = remove_tree_until(&tree, &|| steps.replace(steps.get() + 1) == 150);
+        assert!(stopped.is_err_and(|error| error.kind() == io::ErrorKind::Interrupted) && tree.exists());
+        remove_tree(&tree)?;
+        assert!(!tree.exists());
         Ok(())
     }
 

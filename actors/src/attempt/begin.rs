@@ -7,6 +7,7 @@ use domain::Outcome;
 use tokio::time::Instant;
 use workflow::contexts::payload_text;
 
+use super::images::ImageSource;
 use super::life::{Life, RETRY, lease_of};
 use super::native::OBJECTS;
 use super::{plan, toolkit};
@@ -49,16 +50,13 @@ impl Life {
         faults::at(Point::Prepared).await;
         let (parts, image) = (Arc::clone(&self.parts), self.given.image.clone());
         let credentials = self.given.containers.credentials.clone();
-        let had = || async {
-            match (credentials.as_ref(), parts.executor.beside()) {
-                (Some(credentials), Some(beside)) => beside.ensure_image_as(&image, Some(credentials)).await,
-                _ => parts.executor.ensure_image(&image).await,
-            }
-        };
+        let _pinned = parts.pinned.pin(&image);
+        let source =
+            ImageSource { executor: &*parts.executor, name: &image, credentials: credentials.as_ref() };
         let mut deadline = Instant::now() + self.limit();
-        self.until(deadline, &format!("pulling image {image}"), self.patiently(had)).await?;
+        self.until(deadline, &format!("pulling image {image}"), self.patiently(|| source.pull())).await?;
         faults::at(Point::Pulled).await;
-        self.published = self.until(deadline, "fetching actions", self.bring_actions(&image)).await?;
+        self.published = self.until(deadline, "fetching actions", self.bring_actions(source)).await?;
         let paused = Instant::now();
         let (kill, cancel) = (self.task.kill.clone(), self.task.cancel.clone());
         tokio::select! {
@@ -78,7 +76,8 @@ impl Life {
         self.begin_services(deadline).await?;
         let engine = self.begin_engine(deadline).await?;
         let spec = self.container(engine);
-        Ok((self.patiently(|| parts.executor.start(spec.clone())).await?, false))
+        let start = || parts.executor.start(spec.clone());
+        Ok((self.patiently(|| source.pull_again_for(start)).await?, false))
     }
 
     /// Finds the container of an adopted attempt. Retries until the executor answers: until then a container
@@ -207,7 +206,11 @@ impl Life {
                     self.unless_ended(tokio::time::sleep(RETRY)).await?;
                 }
                 Err(
-                    error @ (Error::Unreachable(_) | Error::NoLease | Error::Machine { .. } | Error::Gone(_)),
+                    error @ (Error::Unreachable(_)
+                    | Error::NoLease
+                    | Error::Machine { .. }
+                    | Error::Gone(_)
+                    | Error::ImageGone(_)),
                 ) => {
                     return Err(NoStart::Ended(Outcome::Lost, error.to_string()));
                 }

@@ -19,6 +19,7 @@ use tokio::net::unix::pipe;
 
 use super::kept::{TOKEN, VARIABLES};
 use super::pausing::Note;
+use super::trash::Trash;
 use containers::Mount;
 use storage::artifacts::REMEMBERED;
 use storage::logs::LogStore;
@@ -221,7 +222,7 @@ fn parse(text: &str) -> Option<(AttemptId, Fence)> {
 }
 
 /// Removes everything except the log and a result that has not been reported. Blocking.
-pub(super) fn clear(root: &Path, fence: Fence) -> io::Result<()> {
+pub(super) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> {
     let kept = match fs::read_to_string(root.join(FENCE)) {
         Ok(text) => parse(&text),
         Err(e) if e.kind() == io::ErrorKind::NotFound => None,
@@ -232,9 +233,7 @@ pub(super) fn clear(root: &Path, fence: Fence) -> io::Result<()> {
         return Ok(());
     }
     let all = Directories::of(root.to_owned());
-    for directory in all.trees().into_iter().chain([&all.toolkit]) {
-        trees::remove_tree(directory)?;
-    }
+    trash.discard(all.trees().into_iter().chain([&all.toolkit]))?;
     // Remove the fence last: as long as it exists, the cleanup is repeated.
     for file in [REMEMBERED, PAUSED, permit::FILE, EVENT, VARIABLES, TOKEN, LogStore::JOURNAL] {
         remove_file(&root.join(file))?;
@@ -284,10 +283,11 @@ mod tests {
         // Preparing again removes everything of the first try.
         all.prepare(ATTEMPT, Fence(7), (b"plan", PERMIT, "{}"))?;
         assert!(entries(&all.workspace)?.is_empty());
-        clear(&all.root, Fence(6))?;
+        let trash = Trash::new(root.path());
+        clear(&all.root, Fence(6), &trash)?;
         assert!(all.control.exists(), "an older fence must not clear it");
-        clear(&all.root, Fence(7))?;
-        clear(&all.root, Fence(7))?;
+        clear(&all.root, Fence(7), &trash)?;
+        clear(&all.root, Fence(7), &trash)?;
         assert_eq!(entries(&all.root)?, ["log"]);
         Ok(())
     }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::Parts;
 use super::begin::NoStart;
+use super::images::ImageSource;
 use super::life::{Life, lease_of};
 use crate::contexts::environment::WORKSPACE;
 use containers::beside::{Standing, Volume};
@@ -72,7 +73,8 @@ impl Life {
             failed("this node runs jobs as plain processes, so it cannot run Docker engines")
         })?;
         let image = &parts.options.engine_image;
-        let had = self.patiently(|| beside.ensure_image_as(image, None));
+        let source = ImageSource { executor: &*parts.executor, name: image, credentials: None };
+        let had = self.patiently(|| source.pull());
         self.until(deadline, &format!("pulling image {image} of the job's Docker engine"), had).await?;
         let workspace = Mount::writable(self.directories.workspace.clone(), WORKSPACE);
         let socket = Mount::writable(self.directories.engine.clone(), DIRECTORY);
@@ -95,7 +97,8 @@ impl Life {
             lease: lease_of(&self.task),
         };
         let socket = format!("{DIRECTORY}/{FILE}");
-        let started = self.patiently(|| beside.start_engine(spec.clone(), &socket));
+        let start = || beside.start_engine(spec.clone(), &socket);
+        let started = self.patiently(|| source.pull_again_for(start));
         let id = self.until(deadline, "starting the job's Docker engine", started).await?;
         self.tap.say(0, &format!("Docker engine: started {image}")).await;
         Ok(Some(id))

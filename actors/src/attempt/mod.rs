@@ -4,7 +4,7 @@
 //! container's init), `workspace/`, `permit`, `event.json`, `temp/`, `log`, during a checkout `staging/`, for
 //! published actions `actions/` and `runtimes/`, for the job's Docker engine `engine/`, and for its cache and
 //! artifact services `toolkit/`.
-//! Only `log` remains after the attempt.
+//! Only `log` remains after the attempt. The directories go to the trash, which is emptied in the background.
 //! Must not depend on placements, leases or how results are reported.
 
 mod begin;
@@ -18,6 +18,7 @@ mod given;
 pub(crate) mod golden;
 mod hashes;
 mod host;
+mod images;
 mod kept;
 mod lead;
 mod life;
@@ -30,6 +31,7 @@ mod services;
 mod tap;
 mod token;
 mod toolkit;
+mod trash;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -40,6 +42,7 @@ use domain::limits::MAX_CONTENTS;
 use domain::{AttemptId, ClusterState, Contents, Event, Fence, JobId, Labels, NodeId, NodeName, RepoId, Run};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
 
 use crate::app::App;
 use crate::published::Published;
@@ -49,11 +52,13 @@ use crate::secrets::JobSecrets;
 use containers::{Executor, Found, FoundState, Part};
 use copies::ClusterStorage;
 pub use devices::DeviceKind;
+use images::PinnedImages;
 use sources::Mirrors;
 use storage::artifacts::Limits;
 use storage::blobs::Blobs;
 use storage::caches;
 use storage::logs::LogStore;
+use trash::Trash;
 
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -111,6 +116,8 @@ struct Parts {
     blobs: Blobs,
     storage: ClusterStorage,
     mirrors: Mirrors,
+    trash: Arc<Trash>,
+    pinned: PinnedImages,
     secrets: OnceLock<Secrets>,
     published: OnceLock<Published>,
     app: OnceLock<App>,
@@ -125,6 +132,8 @@ impl Containers {
         mirrors: Mirrors,
     ) -> Self {
         Self(Arc::new(Parts {
+            trash: Arc::new(Trash::new(&options.attempts)),
+            pinned: PinnedImages::default(),
             options,
             replica: Arc::clone(&storage.parts().replica),
             executor,
@@ -177,6 +186,14 @@ impl Work for Containers {
 
     fn tidy(&self, slots: u16) -> BoxFuture<'_, ()> {
         self.0.tidy(slots).boxed()
+    }
+
+    fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        let evicting = images::keep_within_budget(&*self.0.executor, &self.0.pinned);
+        async move {
+            tokio::join!(self.0.trash.keep_empty(stop.clone()), stop.run_until_cancelled(evicting));
+        }
+        .boxed()
     }
 
     fn contents(&self) -> BoxFuture<'_, Option<Contents>> {
@@ -247,7 +264,8 @@ impl Parts {
         self.end_container(attempt, fence).await;
         let directory = self.directory(attempt);
         self.end_token(&directory).await;
-        let removed = tokio::task::spawn_blocking(move || control::clear(&directory, fence)).await;
+        let trash = Arc::clone(&self.trash);
+        let removed = tokio::task::spawn_blocking(move || control::clear(&directory, fence, &trash)).await;
         if !matches!(removed, Ok(Ok(()))) {
             tracing::warn!(%attempt, ?removed, "cannot remove the directories of an attempt");
         }

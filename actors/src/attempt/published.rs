@@ -9,6 +9,7 @@ use runtimes::Libc;
 use tokio::time::Instant;
 
 use super::begin::NoStart;
+use super::images::ImageSource;
 use super::life::Life;
 use crate::contexts::TOOL_CACHE;
 use crate::published;
@@ -83,7 +84,7 @@ impl Needed {
 impl Life {
     /// Fetches the actions that the job uses, and the Node.js that they need. Returns what the container must
     /// see of it. `image` is that of the job.
-    pub(super) async fn bring_actions(&self, image: &str) -> Result<Vec<Mount>, NoStart> {
+    pub(super) async fn bring_actions(&self, image: ImageSource<'_>) -> Result<Vec<Mount>, NoStart> {
         let needed = Needed::of(&self.given.spec.steps);
         if needed == Needed::default() {
             return Ok(Vec::new());
@@ -124,13 +125,13 @@ impl Life {
         Ok(mounts)
     }
 
-    async fn libc_of(&self, image: &str) -> Result<Libc, NoStart> {
+    async fn libc_of(&self, image: ImageSource<'_>) -> Result<Libc, NoStart> {
         let Some(beside) = self.parts.executor.beside() else { return Ok(Libc::Glibc) };
         let musl = format!("/lib/ld-musl-{}.so.1", std::env::consts::ARCH);
+        let has =
+            |path| self.patiently(move || image.pull_again_for(move || beside.image_has(image.name, path)));
         // Either may be there as a package of an image with the other.
-        let is_musl = self.patiently(|| beside.image_has(image, ALPINE)).await?
-            || self.patiently(|| beside.image_has(image, &musl)).await?
-                && !self.patiently(|| beside.image_has(image, GLIBC)).await?;
+        let is_musl = has(ALPINE).await? || has(&musl).await? && !has(GLIBC).await?;
         Ok(if is_musl { Libc::Musl } else { Libc::Glibc })
     }
 }

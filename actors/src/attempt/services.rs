@@ -16,6 +16,7 @@ use workflow::expression::Value;
 use super::Parts;
 use super::begin::NoStart;
 use super::engine::OwnEngine;
+use super::images::ImageSource;
 use super::life::{Life, lease_of};
 use containers::beside::{Called, ServicePort, Standing, Volume, service_name};
 use containers::{Beside, BesideSpec, ContainerId, Error, Extras, Part, options, shares};
@@ -190,10 +191,13 @@ impl Life {
         for one in self.given.containers.services.clone() {
             let (image, credentials) = (&one.container.image, credentials(&one.container));
             let doing = format!("pulling image {image} of service {}", one.name);
-            let had = self.patiently(|| beside.ensure_image_as(image, credentials.as_ref()));
+            let source =
+                ImageSource { executor: &*parts.executor, name: image, credentials: credentials.as_ref() };
+            let had = self.patiently(|| source.pull());
             self.until(deadline, &doing, had).await?;
             let spec = self.service(&one).map_err(failed)?;
-            let (id, _) = self.patiently(|| beside.start_beside(spec.clone(), false)).await?;
+            let start = || beside.start_beside(spec.clone(), false);
+            let (id, _) = self.patiently(|| source.pull_again_for(start)).await?;
             self.tap.say(0, &format!("service {}: started {image}", one.name)).await;
             begun.push((one.name, id));
         }

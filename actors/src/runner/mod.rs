@@ -225,7 +225,7 @@ impl Runners {
     #[must_use]
     pub fn children(&self, gateway: &Gateway, sources: &Sources) -> Vec<Child> {
         let (heart, of_runners) = ((self.clone(), gateway.clone()), (self.clone(), sources.clone()));
-        let of_heed = self.clone();
+        let (of_heed, work) = (self.clone(), Arc::clone(&self.shared.work));
         let (of_reaper, margin) = (self.clone(), self.shared.margin.clone());
         vec![
             Child::task("stalls", move |stop| Box::pin(margin::watch(margin.clone(), stop))),
@@ -236,6 +236,13 @@ impl Runners {
                 (RunnerSupervisor, supervisor::Arguments { runners, sources, backlog })
             }),
             Child::task("reaper", move |stop| Box::pin(reaper::run(of_reaper.clone(), stop))),
+            Child::task("disk space", move |stop| {
+                let work = Arc::clone(&work);
+                Box::pin(async move {
+                    work.free_space(stop).await;
+                    Ok(())
+                })
+            }),
             self.announcer("traits", traits::announce),
             self.announcer("contents", contents::announce),
         ]

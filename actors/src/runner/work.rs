@@ -91,12 +91,16 @@ pub trait Work: Send + Sync + 'static {
     fn run(&self, task: Task) -> BoxFuture<'static, Finished>;
     /// Lists what attempts have left on this node, each attempt once.
     fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>>;
-    /// Removes everything that an attempt used, except its log.
+    /// Removes everything that an attempt used, except its log. Its files may be deleted later, by [`Work::free_space`].
     fn clean(&self, attempt: AttemptId, fence: Fence) -> BoxFuture<'_, ()>;
     /// Removes what belongs to no attempt and is no longer needed: networks of slots from number `slots`
     /// upwards, and mirrors and volumes of removed repositories. Call it only when the local state is recent.
     /// Failures are logged.
     fn tidy(&self, slots: u16) -> BoxFuture<'_, ()>;
+    /// Deletes the files of cleaned attempts, and what exceeds the disk budget, until it is stopped.
+    fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        Box::pin(stop.cancelled_owned())
+    }
     /// The images and sources that are here. None if they cannot be listed now.
     fn contents(&self) -> BoxFuture<'_, Option<Contents>> {
         Box::pin(std::future::ready(Some(Contents::default())))

@@ -136,12 +136,7 @@ pub fn spec(steps: Vec<StepSpec>) -> JobSpec {
 }
 
 impl Pair {
-    /// Returns None and prints a message if `TROUPE_NO_DOCKER` forbids containers.
-    pub fn new(kind: Kind, number: u64) -> Option<Self> {
-        if kind == Kind::Containers && std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-            println!("skipped: TROUPE_NO_DOCKER is set");
-            return None;
-        }
+    pub fn new(kind: Kind, number: u64) -> Self {
         let id = |n: u64| NodeId(number << 40 | n << 36 | u64::from(std::process::id()));
         let copy = OneCopy::led_by(id(1));
         copy.apply(Command::PutRepo {
@@ -159,7 +154,7 @@ impl Pair {
         });
         let shelves = Arc::new(Shelves::default());
         let nodes = [1, 2].map(|n| Node::new(kind, id(n), n, &copy, &shelves));
-        Some(Self { copy, nodes, shelves, next: AtomicU64::new(1) })
+        Self { copy, nodes, shelves, next: AtomicU64::new(1) }
     }
 
     /// Ends a rolling upgrade. Until then, nodes store only what the first release can read.

@@ -92,10 +92,11 @@ fn node(
     (gateway, child.into_iter().chain([port_child(port)]).collect())
 }
 
-/// Runs the other process. Does nothing unless it was started as the peer.
+/// Runs the other process.
 #[tokio::test]
+#[ignore = "not a test: other tests start it as their peer"]
 async fn peer_process() {
-    let Some(dir) = std::env::var_os(PEER_DIR).map(PathBuf::from) else { return };
+    let dir = PathBuf::from(std::env::var_os(PEER_DIR).unwrap());
     let claim = std::env::var(PEER_CLAIM).unwrap();
     let (name, boot) = claim.split_once(' ').unwrap();
     let identity = identity_in(&dir, &dir.join(format!("b{boot}")), "b");
@@ -114,7 +115,7 @@ async fn peer_process() {
 /// Starts this test's binary again as a node with B's certificate that presents itself as `claim`.
 pub async fn peer(dir: &Path, claim: &str, boot: BootId) -> (tokio::process::Child, String) {
     let mut child = tokio::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "support::peers::peer_process", "--nocapture"])
+        .args(["--exact", "support::peers::peer_process", "--nocapture", "--ignored"])
         .env(PEER_DIR, dir)
         .env(PEER_CLAIM, format!("{claim} {}", boot.0))
         .stdout(Stdio::piped())

@@ -90,7 +90,7 @@ pub fn spec(steps: Vec<StepSpec>) -> JobSpec {
     JobSpec { timeout_seconds: 120, steps, artifacts: vec!["out".to_owned()], ..JobSpec::default() }
 }
 
-fn new_run(run: RunId, spec: &JobSpec) -> NewRun {
+pub fn new_run(run: RunId, spec: &JobSpec) -> NewRun {
     let resources = Resources { cpu_millis: 500, memory_mib: 64 };
     let job = NewJob { resources, retry: domain::Retry::of_losses(3), ..NewJob::named("job") };
     let spec = SpecBytes(codec::encode(spec).unwrap().into());
@@ -118,16 +118,11 @@ fn place(copy: &OneCopy, attempt: AttemptId, node: NodeId) -> Fence {
 }
 
 impl Rig {
-    /// Returns None and prints a message if `TROUPE_NO_DOCKER` forbids containers.
-    pub fn new(kind: Kind, number: u64, spec: &JobSpec) -> Option<Self> {
-        if matches!(kind, Kind::Containers) && std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-            println!("skipped: TROUPE_NO_DOCKER is set");
-            return None;
-        }
-        Some(Self::on(number, spec, |node, init| match kind {
+    pub fn new(kind: Kind, number: u64, spec: &JobSpec) -> Self {
+        Self::on(number, spec, |node, init| match kind {
             Kind::Processes => Arc::new(FakeExecutor::new(init)),
             Kind::Containers => Arc::new(DockerExecutor::connect(node, init).unwrap()),
-        }))
+        })
     }
 
     /// Uses an executor that the test creates from the node's id and the path of the init.
@@ -243,7 +238,7 @@ impl Rig {
         self.fence = place(&self.copy, self.attempt, self.node);
     }
 
-    fn work(
+    pub fn work(
         dir: &Path,
         node: NodeId,
         copy: &Arc<OneCopy>,
@@ -378,7 +373,8 @@ fn domain_state(copy: &OneCopy) -> Arc<domain::ClusterState> {
 
 impl Running {
     pub async fn end(mut self) -> Finished {
-        tokio::time::timeout(PATIENCE, self.lives.join_next()).await.unwrap().unwrap().unwrap()
+        // Some attempts need many seconds of CPU time, which a busy machine takes long to give.
+        tokio::time::timeout(PATIENCE * 4, self.lives.join_next()).await.unwrap().unwrap().unwrap()
     }
 
     pub async fn started(&mut self) {

@@ -16,6 +16,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 
 use super::super::beside::{Beside, BesideSpec, Bytestream, Called, MadeWith, Standing};
+use super::super::eviction::{Eviction, Kind, Usage};
 use super::super::{ContainerId, Error, Exit, Extras, Part};
 use super::blame::{request_error, start_error, status};
 use super::networks::network_of;
@@ -34,14 +35,17 @@ impl Engine {
                 (NODE.to_owned(), self.node.to_string()),
                 (REPO.to_owned(), repo.to_string()),
             ]);
+            let name = body::volume(self.node, *repo, name);
+            // Wait while the volume is being evicted.
+            let turn = self.images.turn(&name);
+            let _mine = turn.lock().await;
             // The engine reports no error when the volume exists already.
-            let request = VolumeCreateRequest {
-                name: Some(body::volume(self.node, *repo, name)),
-                labels: Some(labels),
-                ..Default::default()
-            };
+            let request =
+                VolumeCreateRequest { name: Some(name.clone()), labels: Some(labels), ..Default::default() };
             let made = self.docker.create_volume(request).await;
             made.map_err(|e| start_error("create a volume", &e))?;
+            self.ledger.add(Kind::Volume, &name, []);
+            self.ledger.touch(Kind::Volume, &name);
         }
         Ok(())
     }
@@ -309,13 +313,15 @@ impl Beside for DockerExecutor {
         &'a self,
         used: &'a (dyn Fn(RepoId) -> bool + Sync),
     ) -> BoxFuture<'a, Result<(), Error>> {
-        async move {
-            let engine = self.engine()?;
-            let images = engine.forget_built().await;
-            engine.remove_volumes(used).await?;
-            images
-        }
-        .boxed()
+        async move { self.engine()?.remove_volumes(used).await }.boxed()
+    }
+
+    fn evict<'a>(
+        &'a self,
+        needed: &'a [String],
+        removed: &'a (dyn Fn(Eviction) + Sync),
+    ) -> BoxFuture<'a, Result<Usage, Error>> {
+        async move { self.engine()?.evict(needed, removed).await }.boxed()
     }
 
     fn build_image<'a>(

@@ -106,8 +106,7 @@ pub(super) fn start_error(action: &'static str, error: &Bollard) -> Error {
             action: "give the job its devices",
             why: format!("{why}; check node.devices and the drivers on this node"),
         },
-        // The image was here a moment ago.
-        Some(404) if why.contains("No such image") => Error::Machine { action, why },
+        Some(404) if why.contains("No such image") => Error::ImageGone(why),
         Some(404 | 409) => request_error(action, error),
         Some(500..) if !any(&JOB, &why) => request_error(action, error),
         Some(_) => Error::Refused { action, why },
@@ -164,11 +163,11 @@ mod tests {
             (404, "could not find an available, non-overlapping IPv4 address pool among the defaults"),
             (400, "all predefined address pools have been fully subnetted"),
             (500, "write /var/lib/docker/tmp: no space left on device"),
-            (404, "No such image: x:1"),
             (400, &format!("{oci}exec: \"/troupe-init\": stat /troupe-init: no such file or directory")),
         ] {
             assert!(matches!(of(status, words), Error::Machine { .. }), "{words}");
         }
+        assert!(matches!(of(404, "No such image: x:1"), Error::ImageGone(_)));
         for (status, words) in [
             (500, "dial unix:///run/containerd/containerd.sock: timeout"),
             (503, ""),

@@ -1,13 +1,12 @@
-//! Builds images from directories, once for the same content, and removes those that nobody asks for.
+//! Builds images from directories, once for the same content.
 //!
 //! A build gets no more than a job: its steps have the job's limits and run in a network behind the firewall
 //! guard that no job and no other build is in. It can use the images that a job without credentials can use.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use bollard::Docker;
 use bollard::models::BuildInfo;
@@ -19,11 +18,12 @@ use sha2::{Digest, Sha256};
 use tokio_util::io::ReaderStream;
 
 use super::super::Error;
-use super::blame::{self, request_error, status};
+use super::blame::{self, request_error};
 use super::dockerfile::{self, Dockerfile};
 use super::networks::network_of_build;
 use super::parcel::{self, Parcel};
-use super::{Engine, NODE};
+use super::{Engine, NODE, ledger};
+use crate::eviction::Kind;
 
 /// The name of all built images; the tag tells them apart. No registry can have this host name, so no job can
 /// pull another image under the name of one.
@@ -38,14 +38,10 @@ const SHOWN: usize = 200;
 /// Receives the engine's output.
 type Lines<'a> = &'a (dyn Fn(Vec<u8>) + Send + Sync);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Builds {
-    /// How long an image is kept after someone asked for it.
-    keep: Duration,
-    /// When someone last asked for an image, by its name.
-    asked: Mutex<HashMap<String, Instant>>,
-    /// Numbers of the builds that run now.
-    running: Mutex<BTreeSet<u16>>,
+    /// The numbers of the builds that run now, and when they started, in the ledger's time.
+    running: Mutex<BTreeMap<u16, u64>>,
 }
 
 /// The number of a running build, which no other build has until this is dropped.
@@ -61,14 +57,14 @@ impl Drop for Number<'_> {
 }
 
 impl Builds {
-    pub(super) fn new(keep: Duration) -> Self {
-        Self { keep, asked: Mutex::default(), running: Mutex::default() }
+    pub(super) fn oldest_start(&self) -> Option<u64> {
+        lock(&self.running).values().min().copied()
     }
 
     fn begin(&self) -> Number<'_> {
         let mut running = lock(&self.running);
-        let number = (0..u16::MAX).find(|number| !running.contains(number)).unwrap_or(u16::MAX);
-        running.insert(number);
+        let number = (0..u16::MAX).find(|number| !running.contains_key(number)).unwrap_or(u16::MAX);
+        running.insert(number, ledger::now());
         Number { of: self, number }
     }
 }
@@ -107,11 +103,26 @@ impl Engine {
         let name = self.name_of(dockerfile, &parcel);
         let turn = self.images.turn(&name);
         let _mine = turn.lock().await;
-        lock(&self.builds.asked).insert(name.clone(), Instant::now());
-        if self.images.here(&name).await?.is_none() {
-            let text = read.with(&self.bases(&read).await?);
-            self.build_once(&name, (dockerfile, &text), &parcel.files, resources, lines).await?;
+        if let Some(id) = self.images.here(&name).await? {
+            self.ledger.touch(Kind::Image, &id);
+            return Ok(name);
         }
+        let number = self.builds.begin();
+        let text = read.with(&self.bases(&read).await?);
+        let network = self.network(network_of_build(self.node, number.number)).await?;
+        let options = query::BuildImageOptions {
+            dockerfile: dockerfile.to_owned(),
+            t: Some(name.clone()),
+            forcerm: true,
+            labels: Some(HashMap::from([(NODE.to_owned(), self.node.to_string())])),
+            networkmode: Some(network),
+            ..Default::default()
+        };
+        self.build_once(options, &text, &parcel.files, resources, lines).await?;
+        let missing = || Error::Unreachable("the build ended, but the image is missing".to_owned());
+        let id = self.images.here(&name).await?.ok_or_else(missing)?;
+        self.ledger.add(Kind::Image, &id, [name.clone()]);
+        self.ledger.touch(Kind::Image, &id);
         Ok(name)
     }
 
@@ -145,36 +156,31 @@ impl Engine {
     /// silent for as long as the job may run.
     async fn build_once(
         &self,
-        name: &str,
-        (dockerfile, text): (&str, &str),
+        options: query::BuildImageOptions,
+        text: &str,
         files: &File,
         resources: Resources,
         lines: Lines<'_>,
     ) -> Result<(), Error> {
-        let number = self.builds.begin();
-        let network = self.network(network_of_build(self.node, number.number)).await?;
-        let options = query::BuildImageOptions {
-            dockerfile: dockerfile.to_owned(),
-            t: Some(name.to_owned()),
-            forcerm: true,
-            labels: Some(HashMap::from([(NODE.to_owned(), self.node.to_string())])),
-            networkmode: Some(network),
-            ..Default::default()
-        };
+        let before = self.images.foreign().await;
         let failed =
             |e: std::io::Error| Error::Machine { action: "read the files for a build", why: e.to_string() };
         let files = tokio::fs::File::from_std(parcel::reopen(files).map_err(failed)?);
-        let last = Bytes::from(parcel::last(dockerfile, text).map_err(failed)?);
+        let last = Bytes::from(parcel::last(&options.dockerfile, text).map_err(failed)?);
         let body = ReaderStream::new(files).chain(futures::stream::iter([Ok(last)]));
         let docker = limited(&self.images.patient, resources);
         let mut output = docker.build_image(options, None, Some(bollard::body_try_stream(body)));
         while let Some(part) = output.next().await {
-            if let Some(text) = text_of(part.map_err(|e| blame::build_error(&e))?) {
+            let part = part.map_err(|e| blame::build_error(&e))?;
+            // Each stage leaves an image, and all but the last have neither a name nor a label.
+            if let Some(stage) = part.aux.as_ref().and_then(|image| image.id.as_deref()) {
+                self.images.claim(stage, before.as_ref()).await?;
+            }
+            if let Some(text) = text_of(part) {
                 lines(text.into_bytes());
             }
         }
-        let missing = || Error::Unreachable("the build ended, but the image is missing".to_owned());
-        self.images.here(name).await?.map(drop).ok_or_else(missing)
+        Ok(())
     }
 
     /// The names of all images that this node has built.
@@ -185,28 +191,6 @@ impl Engine {
         let all = self.docker.list_images(Some(options)).await;
         let names = all.map_err(|e| request_error("list images", &e))?.into_iter().flat_map(|i| i.repo_tags);
         Ok(names.filter(|name| name.starts_with(REPOSITORY)).collect())
-    }
-
-    /// Removes images that nobody has asked for lately. One that was built before this process started counts
-    /// as asked for at the first call.
-    pub(super) async fn forget_built(&self) -> Result<(), Error> {
-        for name in self.built().await? {
-            let turn = self.images.turn(&name);
-            // Someone is asking for it.
-            let Ok(_mine) = turn.try_lock() else { continue };
-            let asked = *lock(&self.builds.asked).entry(name.clone()).or_insert_with(Instant::now);
-            if asked.elapsed() < self.builds.keep {
-                continue;
-            }
-            match self.docker.remove_image(&name, None::<query::RemoveImageOptions>, None).await {
-                // A container still uses it.
-                Err(e) if status(&e) == Some(409) => continue,
-                Err(e) if status(&e) != Some(404) => return Err(request_error("remove an image", &e)),
-                _ => tracing::info!(name, "removed a built image that no job has asked for lately"),
-            }
-            lock(&self.builds.asked).remove(&name);
-        }
-        Ok(())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Pulls images: once for all jobs that wait for the same image, and with a limit on silence.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -15,9 +15,11 @@ use super::super::Error;
 use super::DockerOptions;
 use super::blame;
 use super::build;
+use super::ledger::Ledger;
 use super::private::Private;
+use crate::eviction::Kind;
 
-/// Held while pulling or building. Has the time and reason of the last failed pull, so that those who waited
+/// Held while pulling, building or removing. Has the time and reason of the last failed pull, so that those who waited
 /// for it need not repeat it.
 pub(super) type Turn = tokio::sync::Mutex<Option<(Instant, String)>>;
 
@@ -31,18 +33,29 @@ pub(super) struct Images {
     /// Pauses before retrying a pull that failed for a temporary reason.
     pauses: [Duration; 3],
     private: Private,
+    ledger: Arc<Ledger>,
     /// Images named in the node's configuration; every job may use them.
     own: Vec<String>,
     /// One lock for each image that someone waits for.
     turns: Mutex<HashMap<String, Weak<Turn>>>,
 }
 
+/// The ids and tags that the engine has and this node did not bring.
+#[derive(Debug)]
+pub(super) struct Foreign(BTreeSet<String>);
+
+/// Leaves out the placeholders that old engines list for an image without tags or digests.
+pub(super) fn real_names(mut names: Vec<String>) -> Vec<String> {
+    names.retain(|name| !name.starts_with("<none>"));
+    names
+}
+
 impl Images {
-    pub(super) fn new(docker: Docker, options: &DockerOptions) -> Self {
+    pub(super) fn new(docker: Docker, options: &DockerOptions, ledger: Arc<Ledger>) -> Self {
         let (stall, pauses, own) = (options.pull_stall, options.pull_pauses, options.own_images.clone());
         let patient = docker.clone().with_timeout(stall + Duration::from_secs(60));
         let private = Private::open(options.private_images.clone());
-        Self { docker, patient, stall, pauses, private, own, turns: Mutex::default() }
+        Self { docker, patient, stall, pauses, private, ledger, own, turns: Mutex::default() }
     }
 
     /// Makes sure that the image is here for a job without credentials. An image that was pulled with
@@ -87,8 +100,12 @@ impl Images {
     }
 
     async fn is_for_anybody(&self, image: &str) -> Result<bool, Error> {
-        let found = self.named(image).await?;
-        Ok(found.is_some_and(|id| self.is_own(image) || !self.private.has(&id)))
+        let found = self.named(image).await?.filter(|id| self.is_own(image) || !self.private.has(id));
+        Ok(found.inspect(|id| self.ledger.touch(Kind::Image, id)).is_some())
+    }
+
+    pub(super) fn own(&self) -> &[String] {
+        &self.own
     }
 
     fn is_own(&self, image: &str) -> bool {
@@ -133,8 +150,8 @@ impl Images {
         let all = self.docker.list_images(None::<query::ListImagesOptions>).await;
         let mut names = Vec::new();
         for image in all.map_err(|e| blame::request_error("list images", &e))? {
-            let own = image.repo_tags.into_iter().chain(image.repo_digests);
-            let own = own.filter(|name| !name.starts_with(build::HOST) && !name.starts_with("<none>"));
+            let own = real_names([image.repo_tags, image.repo_digests].concat());
+            let own = own.into_iter().filter(|name| !name.starts_with(build::HOST));
             names.extend(own.map(|name| (name.contains('@'), Reverse(image.created), name)));
         }
         names.sort_unstable();
@@ -146,7 +163,7 @@ impl Images {
         Ok(self.find(image).await?.map(|found| found.id.unwrap_or_default()))
     }
 
-    async fn find(&self, image: &str) -> Result<Option<ImageInspect>, Error> {
+    pub(super) async fn find(&self, image: &str) -> Result<Option<ImageInspect>, Error> {
         match self.docker.inspect_image(image).await {
             Ok(found) => Ok(Some(found)),
             Err(error) => match blame::status(&error) {
@@ -157,7 +174,7 @@ impl Images {
         }
     }
 
-    /// Whoever pulls or builds an image holds its lock.
+    /// Whoever pulls, builds or removes an image holds its lock. Volumes have one, too.
     pub(super) fn turn(&self, image: &str) -> Arc<Turn> {
         let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         turns.retain(|_, turn| turn.strong_count() > 0);
@@ -169,7 +186,47 @@ impl Images {
         turn
     }
 
+    /// Call this before a pull or build. If it fails, nothing that they bring counts as this node's.
+    pub(super) async fn foreign(&self) -> Option<Foreign> {
+        let all =
+            self.docker.list_images(Some(query::ListImagesOptions { all: true, ..Default::default() })).await;
+        let all = all.inspect_err(|error| {
+            tracing::warn!(%error, "cannot list images; the one that is brought now will not be removed");
+        });
+        let mut names = BTreeSet::new();
+        for image in all.ok()? {
+            names.extend(image.repo_tags.into_iter().filter(|tag| !self.ledger.has_tag(&image.id, tag)));
+            if self.ledger.last_use(Kind::Image, &image.id).is_none() {
+                names.insert(image.id);
+            }
+        }
+        Some(Foreign(names))
+    }
+
+    /// Records that this node brought an image, unless it was here before, under whatever name.
+    pub(super) async fn claim(&self, image: &str, before: Option<&Foreign>) -> Result<(), Error> {
+        let Some(found) = self.find(image).await? else { return Ok(()) };
+        let id = found.id.unwrap_or_default();
+        if let Some(Foreign(foreign)) = before.filter(|Foreign(foreign)| !foreign.contains(&id)) {
+            let tags = real_names(found.repo_tags.unwrap_or_default());
+            self.ledger.add(Kind::Image, &id, tags.into_iter().filter(|tag| !foreign.contains(tag)));
+        }
+        self.ledger.touch(Kind::Image, &id);
+        self.ledger.save().await;
+        Ok(())
+    }
+
     async fn pull(&self, image: &str, credentials: Option<DockerCredentials>) -> Result<(), Error> {
+        let before = self.foreign().await;
+        self.pull_with_retries(image, credentials).await?;
+        self.claim(image, before.as_ref()).await
+    }
+
+    async fn pull_with_retries(
+        &self,
+        image: &str,
+        credentials: Option<DockerCredentials>,
+    ) -> Result<(), Error> {
         for pause in self.pauses {
             match self.pull_once(image, credentials.clone()).await {
                 Err(Error::ImageMissing { why, .. }) if blame::is_temporary(&why) => {

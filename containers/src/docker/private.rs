@@ -4,9 +4,10 @@
 //! Images are known by id, because one image can have many names. The file has one id per line.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
+
+use super::lines;
 
 #[derive(Debug)]
 pub(super) struct Private {
@@ -26,16 +27,13 @@ struct Ids {
 impl Private {
     /// Reads the file. Without a file, the ids are forgotten when this process ends.
     pub(super) fn open(file: Option<PathBuf>) -> Self {
-        let text = match file.as_deref().map(std::fs::read_to_string) {
-            Some(Ok(text)) => Some(text),
-            Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(%error, ?file, "cannot read which images were pulled with credentials; all are pulled again");
-                None
-            }
-            _ => Some(String::new()),
-        };
-        let private = text.iter().flat_map(|text| text.lines()).map(str::to_owned).collect();
-        Self { file, ids: Mutex::new(Ids { private, is_unread: text.is_none(), ..Ids::default() }) }
+        let read = lines::read(file.as_deref());
+        if let Err(error) = &read {
+            tracing::warn!(%error, ?file, "cannot read which images were pulled with credentials; all are pulled again");
+        }
+        let is_unread = read.is_err();
+        let private = read.unwrap_or_default().into_iter().collect();
+        Self { file, ids: Mutex::new(Ids { private, is_unread, ..Ids::default() }) }
     }
 
     pub(super) fn has(&self, id: &str) -> bool {
@@ -62,22 +60,10 @@ impl Private {
             return;
         }
         let Some(file) = &self.file else { return };
-        if let Err(error) = write(file, &ids.private) {
+        if let Err(error) = lines::write(file, &ids.private) {
             tracing::warn!(%error, ?file, "cannot save which images were pulled with credentials");
         }
     }
-}
-
-/// Writes the whole file or nothing.
-fn write(file: &Path, ids: &BTreeSet<String>) -> std::io::Result<()> {
-    let beside = file.parent().unwrap_or(Path::new("."));
-    let mut new = tempfile::NamedTempFile::new_in(beside)?;
-    for id in ids {
-        writeln!(new, "{id}")?;
-    }
-    new.as_file().sync_all()?;
-    new.persist(file)?;
-    Ok(())
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub struct Bench {
     pub node: NodeId,
     pub attempt: AttemptId,
     pub executor: DockerExecutor,
-    images: Vec<String>,
+    pub images: Vec<String>,
 }
 
 pub fn docker(args: &[&str]) -> Result<Output> {
@@ -58,12 +58,7 @@ impl Drop for Bench {
 }
 
 impl Bench {
-    /// Returns None and prints a message if `TROUPE_NO_DOCKER` forbids containers.
-    pub fn new(node: u64, options: DockerOptions) -> Result<Option<Self>> {
-        if std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-            println!("skipped: TROUPE_NO_DOCKER is set");
-            return Ok(None);
-        }
+    pub fn new(node: u64, options: DockerOptions) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         // Use unique ids, so that concurrent runs of these tests do not interfere.
         let node = NodeId(node << 48 | u64::from(std::process::id()));
@@ -74,7 +69,7 @@ impl Bench {
         let fifo = Command::new("mkfifo").arg(dir.path().join("control/control")).status()?;
         assert!(fifo.success());
         let executor = DockerExecutor::connect_with(node, init_binary::install(dir.path())?, options)?;
-        Ok(Some(Self { dir, node, attempt, executor, images: Vec::new() }))
+        Ok(Self { dir, node, attempt, executor, images: Vec::new() })
     }
 
     /// Builds an image from the usual one with one more Dockerfile instruction.

@@ -194,7 +194,7 @@ impl Config {
         self.node.check_traits()
     }
 
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 26] {
+    fn ranges(&self) -> [(&'static str, u64, u64, u64); 28] {
         [
             ("node.slots", u64::from(self.node.slots), 0, 1024),
             ("cluster.bootstrap_expect", self.cluster.bootstrap_expect as u64, 1, 7),
@@ -214,6 +214,8 @@ impl Config {
             ("runner.pids", u64::from(self.runner.pids), 16, 1_000_000),
             ("runner.grace_ms", self.runner.grace_ms, 100, 600_000),
             ("runner.max_log_bytes", self.runner.max_log_bytes, 1024, 1 << 40),
+            ("runner.disk_budget_mib", self.runner.disk_budget_mib, 0, 1 << 24),
+            ("runner.disk_low_mib", self.runner.disk_low_mib, 0, 1 << 24),
             ("storage.replicas", u64::from(self.storage.replicas), 1, 7),
             ("storage.copy_timeout_ms", self.storage.copy_timeout_ms, 100, 1_800_000),
             ("artifacts.files", self.artifacts.files, 1, 1_000_000),

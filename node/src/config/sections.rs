@@ -292,6 +292,12 @@ pub struct Runner {
     pub pids: u32,
     /// Maximum number of bytes of output to keep from an attempt, 1 KiB to 1 TiB.
     pub max_log_bytes: u64,
+    /// MiB for the images, tool caches and volumes that this node has pulled, built or created, 0 to 16777216.
+    /// Beyond that, the least recently used are removed. 0 means a quarter of Docker's disk, but at least 20 GiB.
+    pub disk_budget_mib: u64,
+    /// They are also removed while fewer MiB are free on Docker's disk, 0 to 16777216. 0 means a tenth of the disk,
+    /// but at most 20 GiB. Four times `raft.min_free_mib` counts if that is more.
+    pub disk_low_mib: u64,
 }
 
 impl Default for Runner {
@@ -308,6 +314,8 @@ impl Default for Runner {
             on_stop: OnStop::Leave,
             pids: 4096,
             max_log_bytes: 1 << 30,
+            disk_budget_mib: 0,
+            disk_low_mib: 0,
         }
     }
 }
@@ -461,7 +469,7 @@ pub(super) fn range_text(field: &str) -> &'static str {
     match field {
         "node.slots" => "0 to 1024",
         "storage.copy_timeout_ms" => "100 to 1800000",
-        "artifacts.repository_mib" => "0 to 16777216",
+        "artifacts.repository_mib" | "runner.disk_budget_mib" | "runner.disk_low_mib" => "0 to 16777216",
         "cluster.bootstrap_expect" | "storage.replicas" => "1 to 7",
         "cluster.dead_after_ms" => "1000 to 604800000",
         "http.max_body_bytes" | "http.max_hook_bytes" => "1024 to 67108864",

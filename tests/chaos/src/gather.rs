@@ -208,6 +208,9 @@ fn left_on(
             left.push(format!("{name} left the workspace of {}", attempt.file_name().display()));
         }
     }
+    if fs::read_dir(attempts.join("trash")).is_ok_and(|mut trash| trash.next().is_some()) {
+        left.push(format!("{name} has not emptied its trash"));
+    }
     left
 }
 

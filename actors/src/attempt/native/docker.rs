@@ -17,6 +17,7 @@ use rustix::fs::OFlags;
 use workflow::steps::{Args, Image, input_variable};
 
 use super::{DockerDone, Inputs, NativeContext, image_of};
+use crate::attempt::images::ImageSource;
 use crate::attempt::{Parts, toolkit};
 use crate::contexts::environment::WORKSPACE;
 use containers::{Beside, BesideSpec, ContainerId, Extras, Mount, Part, options};
@@ -62,6 +63,7 @@ pub(super) async fn run(
     let access = access.map_err(|e| format!("cannot read the job's runtime token: {e}"))?;
     mounts.extend(access.is_some().then(|| toolkit::mount(&ctx.directories)));
     let defaults = access.map(|access| access.variables(ctx.attempt, &ctx.event)).unwrap_or_default();
+    let is_pulled = matches!(image, Image::Name(_));
     let image = match image {
         Image::Name(name) => {
             let name = image_of(&name).to_owned();
@@ -100,7 +102,11 @@ pub(super) async fn run(
         extras: Extras { devices, ..Extras::default() },
         lease: ctx.lease.clone(),
     };
-    let (id, mut output) = beside.start_beside(spec, true).await.map_err(|e| e.to_string())?;
+    let source =
+        ImageSource { executor: &*parts.executor, name: &spec.image, credentials: credentials.as_ref() };
+    let start = || beside.start_beside(spec.clone(), true);
+    let started = if is_pulled { source.pull_again_for(start).await } else { start().await };
+    let (id, mut output) = started.map_err(|e| e.to_string())?;
     while let Some(bytes) = output.next().await {
         match bytes {
             Ok(bytes) => ctx.lines.output(Stream::Stdout, bytes.to_vec()).await,

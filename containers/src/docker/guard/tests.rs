@@ -118,11 +118,7 @@ impl Places {
 
 #[test]
 fn job_reaches_other_servers_but_not_its_node_or_metadata_services() -> Result {
-    let has = |program: &str| Command::new(program).arg("--version").output().is_ok();
-    if !rustix::process::geteuid().is_root() || !["ip", "iptables", "perl"].into_iter().all(has) {
-        println!("skipped: needs root, ip, iptables and perl to create network namespaces");
-        return Ok(());
-    }
+    assert!(rustix::process::geteuid().is_root(), "this test needs root to create network namespaces");
     let mut places = Places::new()?;
     for (place, port) in [(0, 7070), (0, 5000), (2, 80)] {
         places.listen(place, port)?;
