@@ -6,13 +6,14 @@
 # Installs missing tools (Debian packages with apt-get, cargo-nextest with cargo, sccache with micromamba,
 # axe-core with npm), starts a Docker engine, builds the local base image, and runs every test of the workspace,
 # including those with real containers, processes and a browser. Prints at the end how long each phase took.
-# Does not install Rust: you choose how to install that.
+# Does not install Rust: you choose how to install that. scripts/lib/skips.sh lists the tests that are skipped on
+# a machine that cannot run them.
 #
 # Environment:
 #   TROUPE_BUILD_CACHE   folder of build results shared by all clones (default: troupe in XDG_CACHE_HOME,
 #                        or in ~/.cache)
 #   TROUPE_CORPORA       folder of external test data (default ../shared/corpora, next to the repository). Tests
-#                        that need it are skipped with a message if it is missing
+#                        that need it are skipped if it is missing
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -22,13 +23,16 @@ cd "$ROOT"
 source scripts/lib/common.sh
 # shellcheck source=scripts/lib/target.sh
 source scripts/lib/target.sh
+# shellcheck source=scripts/lib/skips.sh
+source scripts/lib/skips.sh
 
 # --- installing and building --------------------------------------------------------------------------------
 
 packages_for_tests() {
     missing_packages cc:gcc git:git curl:curl docker:docker.io dockerd:docker.io iptables:iptables \
         busybox:busybox-static promtool:prometheus jq:jq dpkg-shlibdeps:dpkg-dev strip:binutils ccache:ccache \
-        openssl:openssl tmux:tmux chromium:chromium chromedriver:chromium-driver
+        openssl:openssl tmux:tmux chromium:chromium chromedriver:chromium-driver ip:iproute2 perl:perl \
+        ssh:openssh-client sshd:openssh-server git-lfs:git-lfs systemd-analyze:systemd node:nodejs npm:npm
     # gcc only recommends the C headers and libraries, and without them nothing links.
     [[ -e /usr/include/stdlib.h ]] || printf '%s\n' libc6-dev
 }
@@ -44,7 +48,7 @@ install_nextest() {
 # Debian 12 has an sccache without WebDAV. Compiling one takes too long, so without micromamba its test is skipped.
 install_sccache() {
     local prefix=${TROUPE_BUILD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/troupe}/sccache
-    [[ $(sccache --help 2>/dev/null) =~ WebDAV:\ +true ]] && return 0
+    has_sccache && return 0
     if [[ ! -x $prefix/only/sccache ]]; then
         on_path micromamba || { say "continuing without sccache: install one with WebDAV, or micromamba"; return 0; }
         say "installing sccache with micromamba"
@@ -57,12 +61,20 @@ install_sccache() {
     PATH=$prefix/only:$PATH
 }
 
+# The tests start their own sshd on loopback. Debian's package would also open port 22 of this machine.
+disable_ssh_service() {
+    if on_path sshd || ! is_root || ! on_path apt-get; then return 0; fi
+    say "creating /etc/ssh/sshd_not_to_be_run, so that installing sshd starts no service"
+    mkdir -p /etc/ssh && touch /etc/ssh/sshd_not_to_be_run
+}
+
 install_bucket_servers() { scripts/bucket-server.sh moto && scripts/bucket-server.sh azurite; }
 
 install_missing() {
     local packages
     find_rust
     mapfile -t packages < <(packages_for_tests | sort -u)
+    disable_ssh_service
     install_packages "${packages[@]}"
     install_nextest
     install_sccache
@@ -73,22 +85,37 @@ install_missing() {
 take_cached_libraries() { scripts/library-cache.sh take || say "continuing without cached libraries"; }
 cache_libraries() { scripts/library-cache.sh keep || say "continuing without caching the libraries"; }
 
-# Used by the tests of upgrades and of stored data. They are skipped with a message if the clone lacks this
-# commit.
-build_released() { scripts/released-binary.sh c35efc2cc1506ec44ffb6b003d674fc90f920abc || [[ $? -eq 3 ]]; }
+# Used by the tests of upgrades. The status is 3 if the clone lacks this commit.
+RELEASED_STATUS=0
+build_released() {
+    scripts/released-binary.sh c35efc2cc1506ec44ffb6b003d674fc90f920abc || RELEASED_STATUS=$?
+    [[ $RELEASED_STATUS -eq 0 || $RELEASED_STATUS -eq 3 ]]
+}
 
 bring_docker_up() { scripts/docker-up.sh && scripts/base-image.sh busybox engine registry; }
 
 # The tests of domain run as those of tests/domain, where they compile faster.
 run() { cargo nextest run --workspace --exclude domain --profile ci "$@"; }
 
+run_all_but_skipped() {
+    local arguments=("$@") name
+    # With a filter, this would also name every test that it does not match.
+    [[ $# -gt 0 ]] || arguments+=(--final-status-level skip)
+    # A second -E would not do: nextest runs what any of its filters matches.
+    [[ " $* " == *" -- "* ]] || arguments+=(--)
+    list_skips
+    for name in "${SKIPPED_TESTS[@]}"; do arguments+=(--skip "$name"); done
+    run "${arguments[@]}"
+}
+
 # --- phases -------------------------------------------------------------------------------------------------
 
 finish() {
-    local status=$?
+    local status=$? reason
     print_times
+    for reason in "${SKIP_REASONS[@]}"; do say "$reason"; done
     if [[ $PHASE == finished && $status -eq 0 ]]; then
-        say "all tests passed in $SECONDS s"
+        say "all tests${SKIP_REASONS[0]:+ that this machine can run} passed in $SECONDS s"
     else
         say "failed or interrupted in '$PHASE', after $SECONDS s"
     fi
@@ -103,7 +130,7 @@ main() {
     phase "build the tests" run --no-run "$@"
     phase "build released binary" build_released
     phase "cache the libraries" cache_libraries
-    phase "run the tests" run "$@"
+    phase "run the tests" run_all_but_skipped "$@"
     PHASE=finished
 }
 

@@ -13,14 +13,11 @@ use crate::support::send;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-fn corpora() -> Option<PathBuf> {
+fn corpora() -> PathBuf {
     let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpora");
     let dir = std::env::var_os("TROUPE_CORPORA").map_or(beside, PathBuf::from);
-    if !dir.is_dir() {
-        println!("skipped: no corpora (TROUPE_CORPORA)");
-        return None;
-    }
-    Some(dir)
+    assert!(dir.is_dir(), "this test needs third-party data in {}; see CONTRIBUTING.md", dir.display());
+    dir
 }
 
 const FOLDERS: [(&str, Forge); 6] = [
@@ -83,7 +80,7 @@ fn payloads(corpora: &Path) -> Result<Vec<(String, Received, Option<Value>)>> {
 
 #[test]
 fn every_github_payload_is_normalised_or_answered() -> Result {
-    let Some(corpora) = corpora() else { return Ok(()) };
+    let corpora = corpora();
     let (mut events, mut no_runs) = (0, 0);
     for folder in fs::read_dir(corpora.join("github-payloads"))? {
         let folder = folder?;
@@ -181,7 +178,7 @@ fn github_facts(body: &Value, received: &Received, event: &Event) {
 
 #[test]
 fn every_payload_of_every_forge_is_normalised_or_answered() -> Result {
-    let Some(corpora) = corpora() else { return Ok(()) };
+    let corpora = corpora();
     let mut counts: BTreeMap<String, (u32, u32)> = BTreeMap::new();
     for (name, received, _) in payloads(&corpora)? {
         let folder = name.split('/').next().unwrap_or_default();
@@ -205,7 +202,7 @@ fn every_payload_of_every_forge_is_normalised_or_answered() -> Result {
 
 #[test]
 fn pushes_tags_and_pull_requests_agree_with_the_golden_files() -> Result {
-    let Some(corpora) = corpora() else { return Ok(()) };
+    let corpora = corpora();
     let mut agreed: BTreeMap<String, u32> = BTreeMap::new();
     for (name, received, golden) in payloads(&corpora)? {
         let (Some(golden), [What::Event(event)]) = (golden, &received.what[..]) else { continue };
@@ -235,7 +232,7 @@ fn pushes_tags_and_pull_requests_agree_with_the_golden_files() -> Result {
 /// Payloads of other versions of a forge may lack any field. Only the ref and its new target are required.
 #[test]
 fn no_other_field_of_a_genuine_payload_is_needed() -> Result {
-    let Some(corpora) = corpora() else { return Ok(()) };
+    let corpora = corpora();
     let mut tried = 0;
     for (folder, forge) in FOLDERS {
         for file in fs::read_dir(corpora.join("forge-webhooks").join(folder))? {

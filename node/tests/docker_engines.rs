@@ -1,4 +1,4 @@
-//! Jobs that build images, with a Docker engine of their own. `TROUPE_NO_DOCKER=1` skips these tests and says so.
+//! Jobs that build images, with a Docker engine of their own.
 
 use crate::run_support::{Checkout, done};
 
@@ -10,10 +10,6 @@ const CAPABILITIES: &str = r#"["AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "DAC_READ
 
 #[test]
 fn job_builds_an_image_pushes_it_and_runs_it() {
-    if std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-        println!("skipped: TROUPE_NO_DOCKER is set");
-        return;
-    }
     let there = Checkout::of(&[
         (FILE, include_str!("inputs/images.yml")),
         (

@@ -1,5 +1,4 @@
-//! Workflow files as people write them, with the results that GitHub documents, in containers of this
-//! machine's engine. `TROUPE_NO_DOCKER=1` skips these tests and says so.
+//! Workflow files as people write them, with the results that GitHub documents, in containers of this machine's engine.
 
 use crate::run_support::{Checkout, Done, done};
 
@@ -15,19 +14,14 @@ fn checkout(workflow: &str) -> Checkout {
     ])
 }
 
-/// None if Docker tests are disabled.
-fn run(there: &Checkout, more: &[&str]) -> Option<Done> {
-    if std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-        println!("skipped: TROUPE_NO_DOCKER is set");
-        return None;
-    }
+fn run(there: &Checkout, more: &[&str]) -> Done {
     let label = ["--label", "ubuntu-latest=troupe/busybox:local", "--secret", "P=pw12345"];
-    Some(done(there.run(&[&[FILE], &label[..], more].concat())))
+    done(there.run(&[&[FILE], &label[..], more].concat()))
 }
 
 #[test]
 fn jobs_have_what_github_gives_them() {
-    let Some(done) = run(&checkout(include_str!("inputs/jobs.yml")), &[]) else { return };
+    let done = run(&checkout(include_str!("inputs/jobs.yml")), &[]);
     assert_eq!(done.code, Some(0), "{}{}", done.stdout, done.stderr);
 }
 
@@ -48,7 +42,7 @@ jobs:
     let event = r#"{"ref": "refs/tags/v1.0", "custom": {"deep": [{}, {"n": 5}]}, "commits": [{"id": "left"}],
         "repository": {"id": 7, "full_name": "team/app"}, "sender": {"id": 9, "login": "ann"}}"#;
     there.write("../event.json", event);
-    let Some(done) = run(&there, &["--event", "../event.json"]) else { return };
+    let done = run(&there, &["--event", "../event.json"]);
     assert_eq!(done.code, Some(0), "{}{}", done.stdout, done.stderr);
 }
 
@@ -68,14 +62,14 @@ jobs:
       - run: test "$X" = 5/true/x/true/text
         env: { X: "${{ inputs.n }}/${{ inputs.b }}/${{ inputs.s }}/${{ inputs.b == true }}/${{ github.event.inputs.b == 'true' && 'text' }}" }
 "#;
-    let Some(done) = run(&checkout(ci), &[]) else { return };
+    let done = run(&checkout(ci), &[]);
     assert_eq!(done.code, Some(0), "{}{}", done.stdout, done.stderr);
 }
 
 #[test]
 fn artifacts_take_many_files_links_and_paths_outside_the_workspace() {
     let there = checkout(include_str!("inputs/artifacts.yml"));
-    let Some(done) = run(&there, &["--artifacts", "../kept"]) else { return };
+    let done = run(&there, &["--artifacts", "../kept"]);
     let (said, kept) = (done.stdout + &done.stderr, there.path("../kept"));
     assert_eq!(done.code, Some(0), "{said}");
     for (path, text) in [
@@ -110,7 +104,7 @@ jobs:
         with: { name: dist, path: wheel-* }
 ";
     let there = checkout(ci);
-    let Some(done) = run(&there, &["--artifacts", "../kept"]) else { return };
+    let done = run(&there, &["--artifacts", "../kept"]);
     let said = done.stdout + &done.stderr;
     let kept: Vec<_> = (1..=2).filter(|n| there.path(&format!("../kept/dist/wheel-{n}")).exists()).collect();
     assert_eq!((done.code, kept.len()), (Some(1), 1), "{said}");

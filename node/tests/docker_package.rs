@@ -1,7 +1,7 @@
 //! Builds the Debian package and the container image with scripts/package.sh, installs each into a temporary
 //! directory, and runs a first job with it.
 //!
-//! `TROUPE_NO_DOCKER=1` skips these tests and says so; without an engine they fail.
+//! They need root, as the installed node does.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -167,23 +167,8 @@ async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     waited.await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }
 
-fn skipped() -> bool {
-    let why = if std::env::var_os("TROUPE_NO_DOCKER").is_some() {
-        "TROUPE_NO_DOCKER is set"
-    } else if !rustix::process::geteuid().is_root() {
-        "needs root, as the installed node does"
-    } else {
-        return false;
-    };
-    println!("skipped: {why}");
-    true
-}
-
 #[tokio::test]
 async fn debian_package_has_a_valid_unit_that_starts_a_working_node() {
-    if skipped() {
-        return;
-    }
     let mut machine = Machine::new(252);
     output(package("deb").env("TROUPE_PACKAGE_DIR", machine.path("packages")));
     let file = fs::read_dir(machine.path("packages")).unwrap().next().unwrap().unwrap().path();
@@ -192,11 +177,7 @@ async fn debian_package_has_a_valid_unit_that_starts_a_working_node() {
     let unit = "usr/lib/systemd/system/troupe.service";
     let lines = machine.move_paths(unit, &["/usr/", "/etc/"]);
     machine.move_paths("etc/troupe/troupe.toml", &["/etc/troupe", "/var/lib/troupe"]);
-    if Command::new("systemd-analyze").arg("--version").output().is_ok() {
-        output(Command::new("systemd-analyze").arg("verify").arg(machine.path(unit)));
-    } else {
-        println!("skipped: systemd-analyze is not installed");
-    }
+    output(Command::new("systemd-analyze").arg("verify").arg(machine.path(unit)));
 
     // The unit's scripts find `troupe` on the PATH, which must lead to the installed one.
     let path = format!("{}:{}", machine.path("usr/bin").display(), std::env::var("PATH").unwrap());
@@ -216,9 +197,6 @@ async fn debian_package_has_a_valid_unit_that_starts_a_working_node() {
 
 #[tokio::test]
 async fn container_image_starts_a_working_node() {
-    if skipped() {
-        return;
-    }
     let mut machine = Machine::new(253);
     let image = format!("troupe-test:{}", std::process::id());
     machine.image = Some(image.clone());

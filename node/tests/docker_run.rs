@@ -1,5 +1,4 @@
 //! `troupe workflow run` with this machine's engine and the image from scripts/base-image.sh.
-//! `TROUPE_NO_DOCKER=1` skips these tests and says so; without an engine they fail.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -13,14 +12,6 @@ use crate::run_support::{Checkout, Done, done, read};
 
 const FILE: &str = ".github/workflows/ci.yml";
 const LABEL: [&str; 2] = ["--label", "ubuntu-latest=troupe/busybox:local"];
-
-fn no_docker() -> bool {
-    let skip = std::env::var_os("TROUPE_NO_DOCKER").is_some();
-    if skip {
-        println!("skipped: TROUPE_NO_DOCKER is set");
-    }
-    skip
-}
 
 fn run(there: &Checkout, more: &[&str]) -> Command {
     there.run(&[&[FILE], &LABEL[..], more].concat())
@@ -100,9 +91,6 @@ jobs:
 
 #[test]
 fn a_run_has_the_working_tree_as_it_is_and_leaves_nothing_but_what_was_asked_for() {
-    if no_docker() {
-        return;
-    }
     let there =
         Checkout::of(&[("committed", "1 as committed\n"), ("changed", "of before\n"), ("deleted", "")]);
     there.git(&["tag", "before"]);
@@ -150,9 +138,6 @@ fn a_run_has_the_working_tree_as_it_is_and_leaves_nothing_but_what_was_asked_for
 
 #[test]
 fn a_failed_run_names_the_job_and_its_deep_directories_are_removed() {
-    if no_docker() {
-        return;
-    }
     let ci = "on: workflow_dispatch\njobs:\n  a:\n    runs-on: ubuntu-latest\n    steps: [{run: 'n=0; while [ $n -lt 1500 ]; do mkdir d; cd d; n=$((n+1)); done; exit 3'}]\n  b:\n    needs: a\n    \
               runs-on: ubuntu-latest\n    steps: [{run: 'true'}]\n";
     let there = Checkout::of(&[(FILE, ci)]);
@@ -169,9 +154,6 @@ fn a_failed_run_names_the_job_and_its_deep_directories_are_removed() {
 
 #[test]
 fn jobs_run_as_the_configured_user_who_owns_their_checkout() {
-    if no_docker() {
-        return;
-    }
     let ci = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    steps:\n      - uses: actions/checkout@v4\n      \
               - run: id -u; stat -c %u .github; touch made ~/made\n      - uses: docker://troupe/busybox:local\n        \
               with: {entrypoint: id, args: -g}\n";
@@ -199,9 +181,6 @@ fn jobs_run_as_the_configured_user_who_owns_their_checkout() {
 
 #[test]
 fn only_a_job_and_what_it_needs_can_be_asked_for_with_inputs() {
-    if no_docker() {
-        return;
-    }
     let job = |id: &str, more: &str, script: &str| {
         format!("  {id}:\n    runs-on: ubuntu-latest\n{more}    steps: [{{run: \"{script}\"}}]\n")
     };
@@ -220,9 +199,6 @@ fn only_a_job_and_what_it_needs_can_be_asked_for_with_inputs() {
 
 #[test]
 fn a_job_that_cannot_run_here_is_reported_and_the_run_ends_after_the_others() {
-    if no_docker() {
-        return;
-    }
     let ci = "on: push\njobs:\n  a:\n    runs-on: [ubuntu-latest]\n    steps: [{run: echo from a}]\n  b:\n    runs-on: plan9\n    \
               steps: [{run: 'true'}]\n  c:\n    needs: b\n    runs-on: ubuntu-latest\n    steps: [{run: 'true'}]\n  d:\n    \
               runs-on: ubuntu-latest\n    x-troupe: {resources: {memory: 4000Gi}}\n    steps: [{run: 'true'}]\n  e:\n    \
@@ -241,9 +217,6 @@ fn a_job_that_cannot_run_here_is_reported_and_the_run_ends_after_the_others() {
 
 #[test]
 fn an_interrupt_cancels_the_run_and_leaves_nothing() {
-    if no_docker() {
-        return;
-    }
     let ci = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    services:\n      \
               beside: {image: 'troupe/busybox:local', options: --entrypoint yes, volumes: ['data:/data']}\n    \
               steps:\n      - run: echo begun; sleep 600\n      - if: cancelled()\n        run: echo tidied\n  \
@@ -277,9 +250,6 @@ fn an_interrupt_cancels_the_run_and_leaves_nothing() {
 
 #[test]
 fn a_second_interrupt_ends_it_at_once_and_leaves_nothing_either() {
-    if no_docker() {
-        return;
-    }
     let ci = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    container:\n      image: troupe/busybox:local\n      \
               options: --label test.mark=TEST\n    steps:\n      - run: trap '' TERM; echo begun; sleep 600\n      \
               - if: always()\n        run: sleep 600\n";
@@ -309,9 +279,6 @@ fn a_second_interrupt_ends_it_at_once_and_leaves_nothing_either() {
 
 #[test]
 fn the_next_run_removes_what_a_killed_run_left() {
-    if no_docker() {
-        return;
-    }
     const NEXT: &str = ".github/workflows/next.yml";
     let killed = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    services:\n      \
                   beside: {image: 'troupe/busybox:local', options: --entrypoint yes, volumes: ['data:/data']}\n    \
@@ -361,7 +328,7 @@ jobs:
     services:
       web: {image: "troupe/busybox:local", ports: ["18080:8080"], entrypoint: httpd, command: -f -p 8080 -h /etc}
     steps:
-      - run: for i in 1 2 3 4 5 6 7 8 9; do wget -qO- localhost:18080/passwd && exit; sleep 1; done; exit 1
+      - run: until wget -qO- localhost:18080/passwd; do sleep 0.1; done
       - run: echo it is at ${{ job.services.web.ports['8080'] }}
   home:
     runs-on: ubuntu-latest
@@ -383,9 +350,6 @@ jobs:
 
 #[test]
 fn a_job_finds_what_github_gives_it_and_says_why_it_did_not_run() {
-    if no_docker() {
-        return;
-    }
     let there = Checkout::of(&[(FILE, &RIGHT.replace("LONG", &"x".repeat(140_000)))]);
     let done = done(run(&there, &["--json"]));
     let view = view(&done);
@@ -426,9 +390,6 @@ jobs:
 
 #[test]
 fn only_the_job_that_asks_gets_a_device_and_a_missing_gpu_fails_its_job() {
-    if no_docker() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     // The engine follows the link, and the container gets the device under the link's path.
     let device = dir.path().join("zero").display().to_string();

@@ -84,7 +84,7 @@ jobs:
         with: { ssh-key: '${{ secrets.DEPLOY_KEY }}' }
       - run: git tag from-a-job && git push --quiet origin from-a-job
 ";
-    let Some(server) = SshGit::start(tags).unwrap() else { return };
+    let server = SshGit::start(tags).unwrap();
     let key = server.key("right").unwrap();
     let body = json!({ "clone_url": server.url(), "webhook_secret": SECRET, "ssh_key": key });
     tag_is_pushed(body, ("DEPLOY_KEY", &key), &server.repo()).await;

@@ -1,5 +1,4 @@
-//! Real clients in jobs: GitHub's own toolkit from npm, ccache and sccache. If this machine lacks a program, its
-//! test is skipped and says so.
+//! Real clients in jobs: GitHub's own toolkit from npm, ccache and sccache.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -55,11 +54,11 @@ fn action(into: &Path) {
     }
 }
 
-/// This machine's Node.js, if it has npm, too.
-fn node_js() -> Option<PathBuf> {
-    Command::new("npm").arg("--version").output().ok()?;
-    let found = Command::new("node").args(["-p", "process.execPath"]).output().ok()?;
-    found.status.success().then(|| String::from_utf8(found.stdout).unwrap().trim().into())
+/// This machine's Node.js.
+fn node_js() -> PathBuf {
+    let found =
+        Command::new("node").args(["-p", "process.execPath"]).output().expect("this test needs Node.js");
+    String::from_utf8(found.stdout).unwrap().trim().into()
 }
 
 /// A directory for `actions.node_directory`.
@@ -85,10 +84,7 @@ async fn start(sources: &PrivateGit, change: impl FnOnce(&mut Config)) -> Alone 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn action_uses_the_whole_toolkit() {
-    let Some(program) = node_js() else {
-        println!("skipped: this machine has no Node.js with npm");
-        return;
-    };
+    let program = node_js();
     let (sources, actions) =
         (PrivateGit::start(WORKFLOW, "", "").unwrap(), PrivateGit::start("", "", "").unwrap());
     action(&actions.repo());
@@ -149,10 +145,7 @@ async fn two_jobs(sources: &PrivateGit, change: impl FnOnce(&mut Config)) -> [St
 
 #[tokio::test(flavor = "multi_thread")]
 async fn toolkit_saves_caches_and_shares_artifacts_with_built_in_actions() {
-    let Some(program) = node_js() else {
-        println!("skipped: this machine has no Node.js with npm");
-        return;
-    };
+    let program = node_js();
     let (own, installed) = install("toolkit-services");
     // The job is a process of this machine, so the thousands of files of the packages need not be committed.
     let script = installed.join("main.mjs");
@@ -188,10 +181,7 @@ async fn compile_twice(compile: &str) -> [String; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ccache_hits_in_a_second_job() {
-    if Command::new("ccache").arg("--version").output().is_err() {
-        println!("skipped: this machine has no ccache");
-        return;
-    }
+    Command::new("ccache").arg("--version").output().expect("this test needs ccache");
     let [first, second] = Box::pin(compile_twice(
         "CCACHE_REMOTE_STORAGE=$TROUPE_BUILD_CACHE_URL ccache cc -c a.c; ccache --print-stats",
     ))
@@ -203,10 +193,8 @@ async fn ccache_hits_in_a_second_job() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sccache_hits_in_a_second_job() {
     let help = Command::new("sccache").arg("--help").output().map(|out| out.stdout).unwrap_or_default();
-    if !String::from_utf8_lossy(&help).replace(' ', "").contains("WebDAV:true") {
-        println!("skipped: this machine has no sccache with WebDAV");
-        return;
-    }
+    let has_webdav = String::from_utf8_lossy(&help).replace(' ', "").contains("WebDAV:true");
+    assert!(has_webdav, "this test needs an sccache with WebDAV, which scripts/test.sh installs");
     let compile = "export SCCACHE_WEBDAV_ENDPOINT=$TROUPE_BUILD_CACHE_URL SCCACHE_SERVER_UDS='\\x00'troupe-$GITHUB_RUN_ID-$GITHUB_JOB
         trap 'sccache --stop-server' EXIT
         sccache cc -c a.c";

@@ -215,10 +215,7 @@ mod tests {
     #[test]
     fn chown_changes_links_and_not_their_targets() -> io::Result<()> {
         use std::os::unix::fs::MetadataExt;
-        if !rustix::process::geteuid().is_root() {
-            println!("skipped: only root can change the owner of files");
-            return Ok(());
-        }
+        assert!(rustix::process::geteuid().is_root(), "this test needs root to change the owner of files");
         let dir = tempfile::tempdir()?;
         let (tree, outside) = (dir.path().join("tree"), dir.path().join("outside"));
         let deep = tree.join("d/".repeat(100));

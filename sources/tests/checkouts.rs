@@ -264,11 +264,12 @@ async fn large_files_are_fetched_with_the_repositorys_token_and_verified() -> Re
     let status = status.output()?;
     let said = String::from_utf8(status.stdout)?;
     assert!(status.status.success() && said.contains(" M two.bin\n"), "{} {said}", status.status);
-    match Command::new("git-lfs").arg("version").output() {
-        // git-lfs always shows a file as changed if it should be a pointer and is not.
-        Ok(_) => assert_eq!(git(&node.workspace(), &["status", "--porcelain"])?, " M plain.bin\n"),
-        Err(_) => println!("not looked at: there is no git-lfs here to say that nothing is changed"),
-    }
+    Command::new("git-lfs")
+        .arg("version")
+        .output()
+        .map_err(|error| format!("this test needs git-lfs: {error}"))?;
+    // git-lfs always shows a file as changed if it should be a pointer and is not.
+    assert_eq!(git(&node.workspace(), &["status", "--porcelain"])?, " M plain.bin\n");
     let kept = fixtures::files_with(node.dir.path(), "t0ken")?;
     assert!(kept.is_empty(), "{kept:?}");
     Ok(())
@@ -421,7 +422,7 @@ async fn large_files_are_fetched_only_from_the_registered_server() -> Result {
 
 #[tokio::test]
 async fn ssh_checkout_needs_the_right_key_and_an_unchanged_host_key() -> Result {
-    let Some(mut server) = SshGit::start("on: push\n")? else { return Ok(()) };
+    let mut server = SshGit::start("on: push\n")?;
     let node = Node::new()?;
     let root = server.repo().parent().ok_or("no parent")?.to_owned();
     let lib = head(&repository(&root, "lib")?)?;

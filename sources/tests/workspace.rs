@@ -331,10 +331,7 @@ async fn forbidden_addresses_are_never_contacted() -> Result {
 #[tokio::test]
 async fn private_key_file_is_private_and_exists_only_while_git_runs() -> Result {
     use std::os::unix::fs::PermissionsExt;
-    if Command::new("ssh").arg("-V").output().is_err() {
-        println!("skipped: there is no ssh here");
-        return Ok(());
-    }
+    Command::new("ssh").arg("-V").output().map_err(|error| format!("this test needs ssh: {error}"))?;
     let key = "-----BEGIN OPENSSH PRIVATE KEY-----\nczNjcmV0\n-----END OPENSSH PRIVATE KEY-----";
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;

@@ -40,7 +40,7 @@ fn workflows(below: &Path, found: &mut Vec<PathBuf>) -> Result {
 
 #[test]
 fn workflow_files_of_well_known_projects_are_accepted() -> Result {
-    let Some(corpora) = corpora() else { return Ok(()) };
+    let corpora = corpora();
     let (mut all, mut accepted) = (0, 0);
     for project in fs::read_dir(corpora.join("workflows"))? {
         let project = project?.path();

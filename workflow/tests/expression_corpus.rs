@@ -107,7 +107,7 @@ fn disagrees(case: &Case) -> Result<Option<String>> {
 
 #[test]
 fn every_recorded_expression_agrees() -> Result {
-    let Some(corpora) = corpora() else { return Ok(()) };
+    let corpora = corpora();
     let (mut agreed, mut wrong) = (0, Vec::new());
     for file in fs::read_dir(corpora.join("actions-expressions"))? {
         let path = file?.path();

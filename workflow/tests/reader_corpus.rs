@@ -167,7 +167,7 @@ fn differs(found: &[Job], recorded: &[Value]) -> Option<String> {
 
 #[test]
 fn every_file_is_read_as_recorded() -> Result {
-    let Some(corpora) = corpora() else { return Ok(()) };
+    let corpora = corpora();
     let folder = corpora.join("actions-workflow-reader");
     let skipped = fs::read_to_string(folder.join("skipped-tests.txt"))?;
     let skipped: Vec<_> = skipped.lines().map(str::trim).collect();
@@ -200,7 +200,7 @@ fn every_file_is_read_as_recorded() -> Result {
 /// Valid files must be read. They may only be refused because Troupe does not support something.
 #[test]
 fn valid_workflows_are_read() -> Result {
-    let Some(corpora) = corpora() else { return Ok(()) };
+    let corpora = corpora();
     let (mut runnable, mut unsupported) = (0, 0);
     for file in fs::read_dir(corpora.join("workflow-schema-valid"))? {
         let path = file?.path();

@@ -59,10 +59,11 @@ fn every_key_is_in_a_workflow_of_our_own() {
 fn workflows_of_others_that_were_accepted_are_the_same_jobs() {
     let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpora");
     let corpora = std::env::var_os("TROUPE_CORPORA").map_or(beside, PathBuf::from);
-    if !corpora.is_dir() {
-        println!("skipped: no corpora (TROUPE_CORPORA)");
-        return;
-    }
+    assert!(
+        corpora.is_dir(),
+        "this test needs third-party data in {}; see CONTRIBUTING.md",
+        corpora.display()
+    );
     let mut now = String::new();
     for path in below(&corpora) {
         let name = path.strip_prefix(&corpora).unwrap().display().to_string();

@@ -22,7 +22,7 @@ pub struct Engine {
 
 impl Engine {
     /// Checks whether this machine can run a separate engine. The error gives the reason.
-    pub fn can_be() -> Result<(), String> {
+    fn can_be() -> Result<(), String> {
         let is_there = Command::new("dockerd").arg("--version").stdout(Stdio::null()).status();
         if rustix::process::geteuid().is_root() && is_there.is_ok_and(|status| status.success()) {
             return Ok(());

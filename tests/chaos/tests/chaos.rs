@@ -4,7 +4,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use chaos::engine::Engine;
 use chaos::faults::Class;
 use chaos::report::{Conclusion, Report, Round, write_round};
 use chaos::round::{Settings, run};
@@ -48,12 +47,7 @@ async fn cluster_survives_killed_processes_and_cut_links() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_survives_lost_leaders_bad_links_and_a_stopped_engine() {
-    use Class::{CutLeader, Engine as EngineStops, FullDisk, KillLeader, LossyLinks, Restart, SlowLinks};
-    let all = [KillLeader, Restart, EngineStops, CutLeader, SlowLinks, LossyLinks, FullDisk];
-    if let Err(why) = Engine::can_be() {
-        eprintln!("skipped the class `engine`: {why}");
-        let rest: Vec<_> = all.into_iter().filter(|class| *class != EngineStops).collect();
-        return holds(96, &rest).await;
-    }
+    use Class::{CutLeader, Engine, FullDisk, KillLeader, LossyLinks, Restart, SlowLinks};
+    let all = [KillLeader, Restart, Engine, CutLeader, SlowLinks, LossyLinks, FullDisk];
     holds(96, &all).await;
 }

@@ -60,10 +60,10 @@ async fn ten_thousand_connections_are_capped_and_disturb_neither_raft_nor_builds
     // The nodes inherit a low limit, as from a shell. This process needs a high one.
     let limit = getrlimit(Resource::Nofile);
     let wanted = usize::from(ADDRESSES) * EACH + 1000;
-    if limit.maximum.is_some_and(|most| most < wanted as u64) {
-        println!("skipped: needs {wanted} open files, but the limit is {:?}", limit.maximum);
-        return;
-    }
+    assert!(
+        limit.maximum.is_none_or(|most| most >= wanted as u64),
+        "this test needs {wanted} open files: {limit:?}"
+    );
     setrlimit(Resource::Nofile, Rlimit { current: Some(1024), ..limit }).unwrap();
     let mut cluster = Cluster::start_with(&Plan::fake(3)).await;
     // Use a long header timeout, so that the connections are not closed for being idle.

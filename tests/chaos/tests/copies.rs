@@ -4,7 +4,6 @@ use chaos::client::Client;
 use chaos::cluster::{Cluster, Plan};
 use chaos::faults::MIN_FREE_MIB;
 use chaos::link_quality::LinkQuality;
-use chaos::small_disk::SmallDisk;
 use chaos::stored::{self, BlobFile, partial_bytes, sha256, until_copied};
 use chaos::until;
 use chaos::upload::{self, FILE, MIB};
@@ -94,10 +93,6 @@ async fn flipped_byte_is_never_served_and_is_mended_from_the_other_copy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_that_fills_refuses_the_upload_and_takes_no_copies() {
-    let probe = tempfile::tempdir().unwrap();
-    if SmallDisk::mount(probe.path(), 1).is_none() {
-        return eprintln!("skipped: needs permission to mount a disk");
-    }
     let raft = format!(", min_free_mib = {MIN_FREE_MIB}, log_segment_mib = 1");
     let cluster = start(&Plan { raft, small_disks: Some(256), ..Plan::fake(3) }.patient()).await;
     // The job's file fits, and half of its upload.

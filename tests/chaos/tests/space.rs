@@ -36,10 +36,7 @@ async fn until_submit(node: &Node, status: StatusCode, accepted: &mut Vec<String
 #[tokio::test]
 async fn a_full_disk_refuses_new_work_and_recovers_without_a_restart() {
     let at = tempfile::tempdir().expect("a directory");
-    let Some(disk) = SmallDisk::mount(at.path(), DISK_MIB) else {
-        eprintln!("skipped: needs permission to mount a disk");
-        return;
-    };
+    let disk = SmallDisk::mount(at.path(), DISK_MIB).expect("this test needs permission to mount a disk");
     let plan = Plan {
         raft: format!(", min_free_mib = {MIN_FREE_MIB}, log_segment_mib = 1"),
         within: Some(disk.path().to_owned()),
@@ -95,10 +92,7 @@ async fn a_full_disk_refuses_new_work_and_recovers_without_a_restart() {
 #[tokio::test]
 async fn leader_with_a_nearly_full_disk_hands_over_so_that_new_work_continues() {
     let at = tempfile::tempdir().expect("a directory");
-    let Some(disk) = SmallDisk::mount(at.path(), DISK_MIB) else {
-        eprintln!("skipped: needs permission to mount a disk");
-        return;
-    };
+    let disk = SmallDisk::mount(at.path(), DISK_MIB).expect("this test needs permission to mount a disk");
     let plan =
         Plan { raft: format!(", min_free_mib = {MIN_FREE_MIB}, log_segment_mib = 1"), ..Plan::fake(3) };
     let mut cluster = Cluster::start_with(&plan).await;

@@ -39,10 +39,7 @@ async fn replace(cluster: &mut Cluster, number: usize, binary: Option<PathBuf>) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn submits_survive_a_rolling_upgrade_with_one_downgrade() {
-    let released = match released::binary(released::FIRST) {
-        Ok(binary) => binary,
-        Err(why) => return println!("skipped: {why}"),
-    };
+    let released = released::binary(released::FIRST).unwrap();
     let plan = Plan { binary: Some(released.clone()), ..Plan::fake(3) }.patient();
     let mut cluster = Cluster::start_with(&plan).await;
     let submits = Submits::start(&cluster.nodes);
@@ -103,10 +100,7 @@ async fn end_builds(cluster: &Cluster, runs: &[String], containers: &[String]) -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn builds_continue_during_a_rolling_upgrade_with_one_downgrade() {
-    let released = match released::binary(released::FIRST) {
-        Ok(binary) => binary,
-        Err(why) => return println!("skipped: {why}"),
-    };
+    let released = released::binary(released::FIRST).unwrap();
     // Long enough for a node to restart on a slow machine.
     let more = "leases = { leader_ms = 90000, node_ms = 60000 }".to_owned();
     let plan = Plan { binary: Some(released.clone()), more, ..Plan::docker(3) }.patient();

@@ -1,5 +1,6 @@
 //! Checks documents: relative links and anchors must work, and decisions must have unique numbers.
 
+use crate::skips::SKIPS;
 use crate::source::line_of;
 use crate::tree::File;
 use crate::violation::Violation;
@@ -75,12 +76,14 @@ pub fn decisions(files: &[File]) -> Vec<Violation> {
     found
 }
 
-/// Reports tests that a document names as `path/to/file.rs::name` but that do not exist.
+/// Reports tests that a document or the list of skipped tests names as `path/to/file.rs::name` but that do not exist.
 pub fn tests(files: &[File]) -> Vec<Violation> {
-    let pattern = Regex::new(r"`([\w/.-]+\.rs)::(\w+)`").expect("a constant pattern");
+    let quoted = Regex::new(r"`([\w/.-]+\.rs)::(\w+)`").expect("a constant pattern");
+    let bare = Regex::new(r"([\w/.-]+\.rs)::(\w+)").expect("a constant pattern");
     let texts: BTreeMap<&str, &str> = files.iter().map(|f| (f.path.as_str(), f.text.as_str())).collect();
     let mut found = Vec::new();
-    for file in files.iter().filter(|f| is_markdown(f)) {
+    for file in files.iter().filter(|f| is_markdown(f) || f.path == SKIPS) {
+        let pattern = if is_markdown(file) { &quoted } else { &bare };
         for (named, [path, name]) in pattern.captures_iter(&file.text).map(|c| c.extract()) {
             let function = format!("fn {name}(");
             if !texts.get(path).is_some_and(|text| text.contains(&function)) {

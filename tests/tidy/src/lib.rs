@@ -11,6 +11,7 @@ pub mod conventions;
 pub mod documents;
 pub mod manifests;
 pub mod modules;
+pub mod skips;
 pub mod source;
 pub mod texts;
 pub mod tree;

@@ -1,7 +1,7 @@
 //! Runs all rules on the files of this repository.
 
 use tidy::tree::{self, File};
-use tidy::{Violation, boundaries, conventions, documents, manifests, modules, report, texts};
+use tidy::{Violation, boundaries, conventions, documents, manifests, modules, report, skips, texts};
 
 fn check(rule: impl Fn(&[File]) -> Vec<Violation>) {
     let files = tree::files().expect("failed to read the files of the repository");
@@ -42,6 +42,11 @@ fn libraries_are_named_only_in_their_files() {
 #[test]
 fn code_has_no_forbidden_patterns() {
     check_each(conventions::habits);
+}
+
+#[test]
+fn no_test_skips_itself() {
+    check_each(skips::self_skips);
 }
 
 #[test]

@@ -2,13 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-/// The folder with all corpora. If it does not exist, prints that the test is skipped and returns None.
-pub fn corpora() -> Option<PathBuf> {
+/// The folder with all corpora.
+pub fn corpora() -> PathBuf {
     let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpora");
     let dir = std::env::var_os("TROUPE_CORPORA").map_or(beside, PathBuf::from);
-    if dir.is_dir() {
-        return Some(dir);
-    }
-    println!("skipped: no corpora (TROUPE_CORPORA)");
-    None
+    assert!(dir.is_dir(), "this test needs third-party data in {}; see CONTRIBUTING.md", dir.display());
+    dir
 }

@@ -1,0 +1,66 @@
+# shellcheck shell=bash
+# The only list of tests that may be left out, each because of something that scripts/test.sh cannot install.
+#
+# A test never decides to skip itself: it fails if it lacks something. scripts/test.sh sources this file, and nextest
+# shows the tests that it leaves out as skipped. Name a test as FILE::FUNCTION; tests/tidy checks that it exists.
+
+list_skips() {
+    skip_unless is_root "root" \
+        containers/src/docker/guard/tests.rs::job_reaches_other_servers_but_not_its_node_or_metadata_services \
+        node/tests/docker_package.rs::container_image_starts_a_working_node \
+        node/tests/docker_package.rs::debian_package_has_a_valid_unit_that_starts_a_working_node \
+        sources/src/checkout.rs::chown_changes_links_and_not_their_targets
+    skip_unless can_mount "permission to mount a disk" \
+        tests/chaos/tests/chaos.rs::cluster_survives_lost_leaders_bad_links_and_a_stopped_engine \
+        tests/chaos/tests/copies.rs::disk_that_fills_refuses_the_upload_and_takes_no_copies \
+        tests/chaos/tests/space.rs::a_full_disk_refuses_new_work_and_recovers_without_a_restart \
+        tests/chaos/tests/space.rs::leader_with_a_nearly_full_disk_hands_over_so_that_new_work_continues
+    skip_unless can_open_many_files "a hard limit of 11,240 open files" \
+        tests/chaos/tests/connections.rs::ten_thousand_connections_are_capped_and_disturb_neither_raft_nor_builds
+    skip_unless has_released_commit "the previous release's commit, which a shallow clone lacks" \
+        tests/chaos/tests/upgrade.rs::builds_continue_during_a_rolling_upgrade_with_one_downgrade \
+        tests/chaos/tests/upgrade.rs::submits_survive_a_rolling_upgrade_with_one_downgrade
+    skip_unless can_get_sccache "an sccache with WebDAV, or micromamba to install one" \
+        node/tests/toolkit.rs::sccache_hits_in_a_second_job
+    skip_unless has_corpora "third-party test data (TROUPE_CORPORA)" \
+        forge/tests/corpus.rs::every_github_payload_is_normalised_or_answered \
+        forge/tests/corpus.rs::every_payload_of_every_forge_is_normalised_or_answered \
+        forge/tests/corpus.rs::no_other_field_of_a_genuine_payload_is_needed \
+        forge/tests/corpus.rs::pushes_tags_and_pull_requests_agree_with_the_golden_files \
+        node/tests/interfaces/workflows.rs::workflows_of_others_that_were_accepted_are_the_same_jobs \
+        workflow/tests/acceptance.rs::workflow_files_of_well_known_projects_are_accepted \
+        workflow/tests/expression_corpus.rs::every_recorded_expression_agrees \
+        workflow/tests/reader_corpus.rs::every_file_is_read_as_recorded \
+        workflow/tests/reader_corpus.rs::valid_workflows_are_read
+}
+
+is_root() { [[ $(id -u) -eq 0 ]]; }
+
+can_mount() {
+    local at status=0
+    at=$(mktemp -d)
+    { mount -t tmpfs -o size=1m tmpfs "$at" && umount "$at"; } 2>/dev/null || status=1
+    rmdir "$at"
+    return "$status"
+}
+
+can_open_many_files() { [[ $(ulimit -Hn) == unlimited || $(ulimit -Hn) -ge 11240 ]]; }
+
+# The caller has tried to build it.
+has_released_commit() { [[ $RELEASED_STATUS -eq 0 ]]; }
+
+has_sccache() { [[ $(sccache --help 2>/dev/null) =~ WebDAV:\ +true ]]; }
+can_get_sccache() { has_sccache || on_path micromamba; }
+
+has_corpora() { [[ -d ${TROUPE_CORPORA:-../shared/corpora} ]]; }
+
+# The functions of the tests that are left out, and a line for each thing that is missing.
+SKIPPED_TESTS=() SKIP_REASONS=()
+
+# Arguments: CHECK "WHAT THE TESTS NEED" TEST...
+skip_unless() {
+    "$1" && return 0
+    local tests=("${@:3}")
+    SKIPPED_TESTS+=("${tests[@]##*::}")
+    SKIP_REASONS+=("SKIPPED for lack of $2: ${#tests[@]} of the tests")
+}
