@@ -16,6 +16,8 @@ echo "== $((seeds * 10)) histories of the state machine"
 TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain simulation:: -- --nocapture
 echo "== $((seeds * 10)) histories of the scheduler"
 TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain scheduling:: -- --nocapture --test-threads 1
+echo "== $((seeds / 50 + 1)) rounds of inputs that multiply"
+TROUPE_ROUNDS=$((seeds / 50 + 1)) cargo test -p memory
 echo "== $seeds seeds"
 cargo run -p simulation --release -- --seeds "$seeds"
 echo "== planted bugs, each within 200 seeds"

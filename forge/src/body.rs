@@ -29,7 +29,8 @@ pub(crate) fn json<'a>(content_type: &str, body: &'a [u8]) -> Result<Cow<'a, [u8
 }
 
 pub(crate) fn malformed(why: impl ToString) -> Rejected {
-    Rejected::Malformed { why: why.to_string() }
+    // The parser quotes names and values, however long they are.
+    Rejected::Malformed { why: why.to_string().chars().take(1000).collect() }
 }
 
 pub(crate) fn no_run(reason: impl Into<String>) -> What {

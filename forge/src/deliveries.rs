@@ -40,6 +40,8 @@ pub struct Delivery {
 
 /// Limits the number of reasons shown for one webhook.
 const MOST_REASONS: usize = 5;
+/// Limits the payloads of one webhook, in bytes. Each of its refs repeats the repository and the sender.
+const MAX_PAYLOADS: usize = 16 << 20;
 
 impl Deliveries {
     /// Why parts of the webhook, or all of it, start no runs. None when every part became a delivery.
@@ -61,9 +63,20 @@ impl Received {
     /// twice.
     pub fn deliveries(&self) -> Deliveries {
         let (mut all, mut implied, mut no_runs) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bytes = 0;
         for (index, what) in self.what.iter().enumerate() {
+            if bytes > MAX_PAYLOADS {
+                let limit = MAX_PAYLOADS >> 20;
+                no_runs.push(format!(
+                    "ignored all refs after the first {index}: their payloads take {limit} MiB"
+                ));
+                break;
+            }
             match self.kept(what) {
-                Ok(event) => all.push(self.delivery(index, what, event)),
+                Ok(event) => {
+                    bytes += event.payload.len();
+                    all.push(self.delivery(index, what, event));
+                }
                 Err(reason) => no_runs.push(reason),
             }
             // Implied events are numbered after all others.

@@ -2,8 +2,10 @@
 //!
 //! Must not depend on how a forge names things. All texts are untrusted data and must never reach a shell.
 
+use std::collections::BTreeSet;
+
 use crate::activity::Activity;
-use crate::json::Text;
+use crate::json::{Paths, Text};
 use crate::refs::CommitId;
 
 /// Limits a title or a name, in characters.
@@ -255,12 +257,19 @@ impl Commit {
 
 impl ChangedPaths {
     /// Sorts the paths of all listed commits and removes duplicates.
-    pub(crate) fn new(mut paths: Vec<String>, listed_whole: bool) -> Self {
-        paths.sort_unstable();
-        paths.dedup();
-        let whole = listed_whole && paths.len() <= MAX_PATHS;
-        paths.truncate(MAX_PATHS);
-        Self { paths, whole }
+    pub(crate) fn new<'a>(lists: impl Iterator<Item = &'a Paths>, mut whole: bool) -> Self {
+        let mut paths = BTreeSet::new();
+        for list in lists {
+            whole &= !list.cut;
+            for path in list.iter() {
+                paths.insert(path);
+                if paths.len() > MAX_PATHS {
+                    paths.pop_last();
+                    whole = false;
+                }
+            }
+        }
+        Self { paths: paths.into_iter().map(str::to_owned).collect(), whole }
     }
 }
 

@@ -25,7 +25,7 @@ use crate::body::{Read, malformed, no_pull_request};
 use crate::event::{
     Action, ChangedPaths, Commit, Event, Person, PullRequest, Push, Repository, Side, labels, line,
 };
-use crate::json::{self, Flag, List, Number, Object, Text};
+use crate::json::{self, Flag, List, Number, Object, Paths, Text};
 use crate::refs::{self, CommitId};
 use crate::status::{self, Request, State, Status};
 use crate::whole::Ids;
@@ -84,9 +84,9 @@ struct ListedCommit {
     id: Text,
     message: Text,
     author: Object<User>,
-    added: List<Text>,
-    removed: List<Text>,
-    modified: List<Text>,
+    added: Paths,
+    removed: Paths,
+    modified: Paths,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -215,20 +215,14 @@ fn push(body: Body) -> Result<What, Rejected> {
 
 fn filled(mut push: Push, commits: List<Object<ListedCommit>>, total: Number) -> Push {
     let listed = commits.items.len() as u64;
-    let mut whole = !commits.cut && listed > 0 && total.0 == Some(listed);
-    let mut paths = Vec::new();
-    for commit in commits.items.into_iter().filter_map(|commit| commit.0) {
-        if commit.id.eq_ignore_ascii_case(&push.commit) {
-            let author = commit.author.or_empty();
-            let author = Person::new(&author.username, &author.name);
-            push.head = Some(Commit::new(&commit.message, author));
-        }
-        for list in [commit.added, commit.removed, commit.modified] {
-            whole &= !list.cut;
-            paths.extend(list.items.into_iter().map(Text::into_string).filter(|path| !path.is_empty()));
-        }
+    let whole = !commits.cut && listed > 0 && total.0 == Some(listed);
+    let commits: Vec<_> = commits.items.into_iter().filter_map(|commit| commit.0).collect();
+    let lists = commits.iter().flat_map(|commit| [&commit.added, &commit.removed, &commit.modified]);
+    push.changed = ChangedPaths::new(lists, whole);
+    if let Some(commit) = commits.into_iter().rfind(|commit| commit.id.eq_ignore_ascii_case(&push.commit)) {
+        let author = commit.author.or_empty();
+        push.head = Some(Commit::new(&commit.message, Person::new(&author.username, &author.name)));
     }
-    push.changed = ChangedPaths::new(paths, whole);
     push
 }
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::body::{Read, malformed};
 use crate::event::{ChangedPaths, Commit, Event, Person, Push, Repository, labels};
-use crate::json::{self, Flag, List, Number, Object, Text};
+use crate::json::{self, Flag, List, Number, Object, Paths, Text};
 use crate::refs::{self, CommitId};
 use crate::{Rejected, What};
 
@@ -40,9 +40,9 @@ pub(crate) struct HubCommit {
     pub id: Text,
     message: Text,
     author: Object<User>,
-    added: List<Text>,
-    removed: List<Text>,
-    modified: List<Text>,
+    added: Paths,
+    removed: Paths,
+    modified: Paths,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -161,22 +161,14 @@ fn filled(mut push: Push, body: HubPush, whole: bool) -> Push {
         push.commit = commit;
     }
     push.head = head.map(Commit::from);
-    push.changed = changed(commits, whole && !cut);
+    push.changed = changed(&commits, whole && !cut);
     push
 }
 
-fn changed(commits: Vec<HubCommit>, whole: bool) -> ChangedPaths {
-    let mut paths = Vec::new();
-    let mut cut = false;
-    let none_listed = commits.is_empty();
-    for commit in commits {
-        for list in [commit.added, commit.removed, commit.modified] {
-            cut |= list.cut;
-            paths.extend(list.items.into_iter().map(Text::into_string).filter(|path| !path.is_empty()));
-        }
-    }
+fn changed(commits: &[HubCommit], whole: bool) -> ChangedPaths {
+    let lists = commits.iter().flat_map(|commit| [&commit.added, &commit.removed, &commit.modified]);
     // Without listed commits the paths are unknown: a new ref at an existing commit lists none.
-    ChangedPaths::new(paths, whole && !cut && !none_listed)
+    ChangedPaths::new(lists, whole && !commits.is_empty())
 }
 
 /// Reads the creation of a ref.

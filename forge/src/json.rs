@@ -82,6 +82,22 @@ pub(crate) struct List<T> {
     pub cut: bool,
 }
 
+/// A list of paths, without the empty ones. They share one text, because thousands of commits may each list
+/// thousands of them.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct Paths {
+    text: String,
+    ends: Vec<u32>,
+    pub cut: bool,
+}
+
+impl Paths {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        let starts = [0].into_iter().chain(self.ends.iter().copied());
+        starts.zip(&self.ends).map(|(start, end)| &self.text[start as usize..*end as usize])
+    }
+}
+
 impl Text {
     /// Returns `other` when this text is empty.
     pub(crate) fn or(self, other: Text) -> Text {
@@ -236,5 +252,20 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
 impl<'de, I: Deserialize<'de>> Deserialize<'de> for List<I> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(any::<D, IgnoredAny, I>(deserializer)?.list)
+    }
+}
+
+impl<'de> Deserialize<'de> for Paths {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let list = List::<Text>::deserialize(deserializer)?;
+        let mut paths = Self { cut: list.cut, ..Self::default() };
+        for path in list.items.iter().filter(|path| !path.is_empty()) {
+            paths.text.push_str(path);
+            // A list has at most 4096 texts of 4096 bytes.
+            paths.ends.push(paths.text.len() as u32);
+        }
+        paths.text.shrink_to_fit();
+        paths.ends.shrink_to_fit();
+        Ok(paths)
     }
 }

@@ -21,6 +21,7 @@ mod json;
 pub mod missed;
 mod payload;
 mod refs;
+mod shortened;
 mod signature;
 mod stash;
 pub mod status;

@@ -9,9 +9,11 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::Forge;
+use crate::json::{List, Number, Object, Text};
 use crate::status::{Request, part, parts};
 
 /// The webhooks of a repository on its forge.
@@ -73,24 +75,45 @@ impl Hooks<'_> {
     }
 }
 
+/// The objects of a list in a forge's answer. Empty if it is no list.
+fn objects<T: DeserializeOwned>(json: &[u8]) -> Vec<T> {
+    let list: List<Object<T>> = serde_json::from_slice(json).unwrap_or_default();
+    list.items.into_iter().filter_map(|item| item.0).collect()
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Hook {
+    id: Number,
+    url: Text,
+    config: Object<HookConfig>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HookConfig {
+    url: Text,
+}
+
 /// Finds the webhook that points to this repository on this cluster. If several match, the one whose URL
 /// begins with `public` is used.
 #[must_use]
 pub fn own_hook(list: &[u8], name: &str, public: &str) -> Option<u64> {
-    let hooks: Vec<Value> = serde_json::from_slice(list).ok()?;
+    let hooks: Vec<Hook> = objects(list);
     let path = format!("/v1/hooks/{name}");
     // GitHub has the URL below `config`.
-    let url = |hook: &Value| {
-        let url = hook["config"]["url"].as_str().or_else(|| hook["url"].as_str()).unwrap_or_default();
+    let url = |hook: &Hook| {
+        let url = hook.config.0.as_ref().map(|config| &config.url).filter(|url| !url.is_empty());
+        let url = url.unwrap_or(&hook.url);
         let url = url.split(['?', '#']).next().unwrap_or_default().trim_end_matches('/');
         percent_decode_str(url).decode_utf8_lossy().into_owned()
     };
-    let ours: Vec<&Value> = hooks.iter().filter(|hook| url(hook).ends_with(&path)).collect();
+    let ours: Vec<&Hook> = hooks.iter().filter(|hook| url(hook).ends_with(&path)).collect();
     let hook = match ours[..] {
         [one] => one,
         _ => ours.into_iter().find(|hook| url(hook) == format!("{public}{path}"))?,
     };
-    hook["id"].as_u64()
+    hook.id.0
 }
 
 /// The query parameter for the next page of a list, from the `Link` header of the current page.
@@ -121,11 +144,10 @@ pub struct Attempts(BTreeMap<String, Vec<(u64, u16)>>);
 impl Attempts {
     /// Reads a page of attempts.
     pub fn read(&mut self, page: &[u8]) {
-        let page: Vec<Value> = serde_json::from_slice(page).unwrap_or_default();
-        for attempt in &page {
-            let Some(id) = attempt["id"].as_u64() else { continue };
-            let event = event_of(attempt).unwrap_or_else(|| id.to_string());
-            self.0.entry(event).or_default().push((id, code(attempt)));
+        for attempt in objects::<Attempt>(page) {
+            let (Some(id), code) = (attempt.id.0, attempt.code()) else { continue };
+            let event = attempt.event().unwrap_or_else(|| id.to_string());
+            self.0.entry(event).or_default().push((id, code));
         }
     }
 
@@ -150,21 +172,35 @@ impl Attempts {
     }
 }
 
-/// The id that all attempts of an event share.
-fn event_of(attempt: &Value) -> Option<String> {
-    let header = |name: &str| {
-        let headers = attempt["request_headers"].as_object()?;
-        headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))?.1.as_str()
-    };
-    let id = attempt["guid"].as_str().or_else(|| header("Idempotency-Key"));
-    id.map(str::to_owned)
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Attempt {
+    id: Number,
+    guid: Text,
+    request_headers: Object<RequestHeaders>,
+    status_code: Number,
+    response_status: Text,
 }
 
-/// 0 when there was no answer.
-fn code(attempt: &Value) -> u16 {
-    let code = attempt["status_code"].as_u64();
-    let code = code.or_else(|| attempt["response_status"].as_str()?.parse().ok());
-    code.and_then(|code| u16::try_from(code).ok()).unwrap_or(0)
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RequestHeaders {
+    #[serde(rename = "Idempotency-Key", alias = "idempotency-key")]
+    idempotency_key: Text,
+}
+
+impl Attempt {
+    /// The id that all attempts of an event share.
+    fn event(self) -> Option<String> {
+        let id = self.guid.or(self.request_headers.or_empty().idempotency_key);
+        Some(id.into_string()).filter(|id| !id.is_empty())
+    }
+
+    /// 0 when there was no answer.
+    fn code(&self) -> u16 {
+        let code = self.status_code.0.or_else(|| self.response_status.parse().ok());
+        code.and_then(|code| u16::try_from(code).ok()).unwrap_or(0)
+    }
 }
 
 fn may_pass(code: u16) -> bool {

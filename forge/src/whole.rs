@@ -11,14 +11,13 @@ use flate2::Compression;
 use flate2::write::ZlibEncoder;
 use serde_json::{Map, Value, json};
 
+use crate::shortened::{Reader, Unread};
 use crate::{Forge, bitbucket, gitlab};
 
 /// Limits a payload as JSON, in bytes. The long lists of a larger one are shortened.
 const MAX_BYTES: usize = 1 << 20;
 /// The list lengths to try, one after the other, until the payload is small enough.
-const SHORTER: [usize; 6] = [1000, 300, 100, 30, 10, 3];
-/// Limits the number of lists that are reported as shortened.
-const MAX_NAMED: usize = 10;
+const LENGTHS: [usize; 7] = [usize::MAX, 1000, 300, 100, 30, 10, 3];
 
 /// JSON pointers to the ids that GitHub's payload has, for forges with another format. The first pointer that
 /// exists is used.
@@ -30,16 +29,35 @@ pub(crate) struct Ids {
 }
 
 /// The payload as JSON in a zlib stream. Empty when it is not an object or cannot be made small enough.
+///
+/// Shortens lists until the payload is small enough. `shortened` then names the lists and their original
+/// lengths.
 pub(crate) fn packed(forge: Forge, sent: &[u8], known: &str) -> Vec<u8> {
-    let read = |json: &[u8]| match serde_json::from_slice(json) {
-        Ok(Value::Object(object)) => Some(object),
-        _ => None,
-    };
-    let Some(mut sent) = read(sent) else { return Vec::new() };
+    for length in LENGTHS {
+        let mut reader = Reader::new(length, MAX_BYTES);
+        let sent = match reader.object(sent) {
+            Ok(sent) => sent,
+            Err(Unread::TooLarge) => continue,
+            Err(Unread::Invalid) => break,
+        };
+        let mut payload = merged(forge, sent, reader.object(known.as_bytes()).unwrap_or_default());
+        let shortened = reader.shortened();
+        if !shortened.is_empty() {
+            payload.insert("shortened".to_owned(), shortened.into());
+        }
+        let text = Value::Object(payload).to_string();
+        let packed = (text.len() <= MAX_BYTES).then(|| zlib(text.as_bytes()));
+        if let Some(packed) = packed.filter(|packed| packed.len() <= MAX_WHOLE_BYTES) {
+            return packed;
+        }
+    }
+    Vec::new()
+}
+
+fn merged(forge: Forge, mut sent: Map<String, Value>, mut known: Map<String, Value>) -> Map<String, Value> {
     // Old versions of Gitea and Gogs write the webhook's secret into the body.
     sent.remove("secret");
-    let mut known = read(known.as_bytes()).unwrap_or_default();
-    let payload = match forge {
+    match forge {
         Forge::GitHub | Forge::Gitea | Forge::Forgejo | Forge::Gogs => {
             // Some of these forges use other values for these fields than GitHub.
             for name in ["action", "ref"] {
@@ -55,8 +73,7 @@ pub(crate) fn packed(forge: Forge, sent: &[u8], known: &str) -> Vec<u8> {
             fill(&mut known, sent);
             known
         }
-    };
-    fitting(Value::Object(payload))
+    }
 }
 
 fn with_others(mut known: Map<String, Value>, sent: Map<String, Value>, ids: &Ids) -> Map<String, Value> {
@@ -87,52 +104,6 @@ fn fill(into: &mut Map<String, Value>, from: Map<String, Value>) {
             (Some(Value::Object(own)), Value::Object(other)) => fill(own, other),
             (Some(_), _) => {}
         }
-    }
-}
-
-/// Shortens lists until the payload is small enough. `shortened` then names the lists and their original
-/// lengths.
-fn fitting(mut payload: Value) -> Vec<u8> {
-    let pack = |payload: &Value| {
-        let text = payload.to_string();
-        let packed = (text.len() <= MAX_BYTES).then(|| zlib(text.as_bytes()))?;
-        (packed.len() <= MAX_WHOLE_BYTES).then_some(packed)
-    };
-    if let Some(packed) = pack(&payload) {
-        return packed;
-    }
-    let mut found = Vec::new();
-    for most in SHORTER {
-        shorten(&mut payload, most, "", &mut found);
-        let named = found.iter().take(MAX_NAMED).map(|(place, count)| format!("{place} ({count})"));
-        payload["shortened"] = named.collect::<Vec<_>>().into();
-        if let Some(packed) = pack(&payload) {
-            return packed;
-        }
-    }
-    Vec::new()
-}
-
-fn shorten(value: &mut Value, most: usize, place: &str, found: &mut Vec<(String, usize)>) {
-    match value {
-        Value::Array(items) => {
-            if items.len() > most {
-                if !found.iter().any(|(known, _)| known == place) {
-                    found.push((place.to_owned(), items.len()));
-                }
-                items.truncate(most);
-            }
-            for item in items {
-                shorten(item, most, &format!("{place}[]"), found);
-            }
-        }
-        Value::Object(fields) => {
-            for (name, value) in fields.iter_mut().filter(|(name, _)| *name != "shortened") {
-                let place = if place.is_empty() { name.clone() } else { format!("{place}.{name}") };
-                shorten(value, most, &place, found);
-            }
-        }
-        _ => {}
     }
 }
 
@@ -182,7 +153,7 @@ mod tests {
         let found = unpacked(&packed(Forge::GitHub, sent.as_bytes(), "{}"));
         assert_eq!((&found["after"], &found["shortened"][0]), (&json!("a"), &json!("commits (4000)")));
         let left = found["commits"].as_array().map_or(0, Vec::len);
-        assert!(SHORTER.contains(&left), "{left}");
+        assert!(LENGTHS.contains(&left), "{left}");
         // A single long text cannot be shortened. No payload is better than half of one.
         let sent = json!({ "x": "x".repeat(MAX_BYTES) }).to_string();
         assert!(packed(Forge::GitHub, sent.as_bytes(), "{}").is_empty());

@@ -26,7 +26,9 @@ pub use checkout::{Checkout, checkout};
 pub use clone_url::{CloneUrl, InvalidCloneUrl};
 pub use git::Error;
 pub use lfs::LargeFiles;
-pub use mirror::{MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, Mirrors, Point, Source, is_commit_id};
+pub use mirror::{
+    MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, MAX_WORKFLOWS_BYTES, Mirrors, Point, Source, is_commit_id,
+};
 pub use nested::Submodules;
 pub use staged::Sparse;
 

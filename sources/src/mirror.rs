@@ -20,6 +20,8 @@ use vault::{Purpose, Vault};
 pub const MAX_WORKFLOW_BYTES: u64 = 1024 * 1024;
 /// Maximum number of workflow files in one commit.
 pub const MAX_WORKFLOW_FILES: usize = 100;
+/// For all workflow files of a commit together. One small push can name the same large file many times.
+pub const MAX_WORKFLOWS_BYTES: usize = 8 * 1024 * 1024;
 
 /// Suffix of the directory that has the mirrors of a repository's submodules.
 const SUBMODULES: &str = ".submodules";
@@ -275,7 +277,7 @@ impl Mirrors {
     /// and the other files still work.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] if there are more than [`MAX_WORKFLOW_FILES`].
+    /// [`Error::TooLarge`] if there are more than [`MAX_WORKFLOW_FILES`] or [`MAX_WORKFLOWS_BYTES`].
     pub async fn read_workflows(&self, repo: RepoId, commit: &str) -> Result<Vec<(String, Vec<u8>)>, Error> {
         let dir = self.dir(repo);
         let git = Git::new(&dir, self.fetch_timeout);
@@ -290,8 +292,7 @@ impl Mirrors {
         for folder in &folders {
             let listing: Vec<&str> = listing.split('\0').filter(|record| of(record, folder)).collect();
             let files = workflow_files(&listing);
-            if files.len() > MAX_WORKFLOW_FILES {
-                let why = format!("{} workflow files, the limit is {MAX_WORKFLOW_FILES}", files.len());
+            if let Some(why) = excess(&files) {
                 return Err(Error::TooLarge { path: folder.trim_end_matches('/').to_owned(), why });
             }
             let mut read = Vec::with_capacity(files.len());
@@ -526,4 +527,17 @@ fn workflow_files(listing: &[&str]) -> Vec<(String, String, u64)> {
             ))
         })
         .collect()
+}
+
+/// Why these workflow files are too many or too large together.
+fn excess(files: &[(String, String, u64)]) -> Option<String> {
+    if files.len() > MAX_WORKFLOW_FILES {
+        return Some(format!("{} workflow files, the limit is {MAX_WORKFLOW_FILES}", files.len()));
+    }
+    let size =
+        |(path, _, size): &(String, String, u64)| path.len() + (*size).min(MAX_WORKFLOW_BYTES + 1) as usize;
+    let bytes: usize = files.iter().map(size).sum();
+    (bytes > MAX_WORKFLOWS_BYTES).then(|| {
+        format!("the workflow files have {bytes} bytes together, the limit is {MAX_WORKFLOWS_BYTES}")
+    })
 }

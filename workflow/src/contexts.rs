@@ -6,11 +6,12 @@ use std::borrow::Cow;
 use std::io::Read as _;
 
 use flate2::read::ZlibDecoder;
+use serde::{Deserialize, Serialize};
 
 use crate::expression::{Object, Value};
 
 /// What is known about a run when its jobs are created.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
     pub repository: String,
     pub workflow: String,
@@ -32,7 +33,7 @@ pub struct Facts {
 }
 
 /// The addresses of a forge, empty if not known.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Urls {
     /// `https://HOST`
     pub server: String,

@@ -76,7 +76,8 @@ pub(crate) fn cut(text: &str) -> String {
     cut_at(text, MAX_NAME)
 }
 
-fn cut_at(text: &str, most: usize) -> String {
+/// Shortens a text to `most` characters, and marks that.
+pub(crate) fn cut_at(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

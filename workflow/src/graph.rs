@@ -8,7 +8,7 @@ use crate::expression::{Environment, Object, Options, Status, Value, evaluate};
 use crate::model::Condition;
 
 /// How a job ended, as in `needs.*.result`. A failed job with `continue-on-error` counts as a success.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Outcome {
     Success,
     /// A step failed, or the job could not run.

@@ -23,6 +23,7 @@
 //! The crate is pure and can be used alone. Must not depend on how files are fetched, how specifications are
 //! encoded, or where jobs run.
 
+mod budget;
 mod compile;
 mod complaints;
 pub mod contexts;

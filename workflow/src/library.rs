@@ -10,16 +10,19 @@ use std::rc::Rc;
 
 use domain::ActionSource;
 
+use crate::budget::Budget;
 use crate::compile::directory_of;
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{At, Diagnostic};
 use crate::model::{ActionFile, Files, Pinned, Workflow, action};
-use crate::read;
+use crate::read::read_all;
 use crate::remote::Remote;
 
 /// Each file needs a request to git.
 const MAX_FILES: usize = 512;
 /// For all files together.
 const MAX_BYTES: usize = 32 * 1024 * 1024;
+/// For all files together after they are parsed. Aliases and expressions make them larger.
+const PARSED_MIB: usize = 64;
 
 /// A parsed file and its errors.
 pub(crate) type Read<T> = (Option<T>, Vec<Diagnostic>);
@@ -29,6 +32,7 @@ pub(crate) struct Library<'a> {
     files: &'a dyn Files,
     kept: RefCell<BTreeMap<String, Option<Rc<[u8]>>>>,
     bytes: Cell<usize>,
+    parsed: RefCell<Budget>,
     workflows: RefCell<HashMap<String, Option<Rc<Read<Workflow>>>>>,
     actions: RefCell<HashMap<String, Rc<Read<ActionFile>>>>,
     /// By repository and ref.
@@ -77,7 +81,8 @@ impl Missing {
     /// The error message for [`Self::TooMany`].
     pub(crate) fn too_many() -> String {
         format!(
-            "workflows and actions use more than {MAX_FILES} files or {} MiB at this commit",
+            "workflows and actions use more than {MAX_FILES} files or {} MiB at this commit, or take more than \
+             {PARSED_MIB} MiB when they are parsed",
             MAX_BYTES / (1024 * 1024)
         )
     }
@@ -89,6 +94,7 @@ impl<'a> Library<'a> {
             files,
             kept: RefCell::default(),
             bytes: Cell::default(),
+            parsed: RefCell::new(Budget::mebibytes(PARSED_MIB)),
             workflows: RefCell::default(),
             actions: RefCell::default(),
             pins: RefCell::default(),
@@ -121,7 +127,15 @@ impl<'a> Library<'a> {
         if let Some(known) = self.workflows.borrow().get(uses) {
             return known.clone();
         }
-        let found = self.file(uses).ok().map(|bytes| Rc::new(read(&bytes)));
+        let parse = |bytes: Rc<[u8]>| {
+            if self.parsed.borrow().check().is_err() {
+                return (None, vec![At::START.unsupported(Missing::too_many())]);
+            }
+            let (read, complaints) = read_all(&bytes);
+            self.parsed.borrow_mut().add(read.as_ref().map_or(0, |(_, template)| template.size()));
+            (read.map(|(workflow, _)| workflow), complaints.sorted())
+        };
+        let found = self.file(uses).ok().map(parse).map(Rc::new);
         self.workflows.borrow_mut().insert(uses.to_owned(), found.clone());
         found
     }
@@ -146,14 +160,16 @@ impl<'a> Library<'a> {
         (name, read)
     }
 
-    fn action(&self, name: &str, bytes: &[u8]) -> Rc<Read<ActionFile>> {
+    fn action(&self, name: &str, bytes: &[u8]) -> Result<Rc<Read<ActionFile>>, Missing> {
         if let Some(known) = self.actions.borrow().get(name) {
-            return Rc::clone(known);
+            return Ok(Rc::clone(known));
         }
+        self.parsed.borrow().check().map_err(|_| Missing::TooMany)?;
         let (read, complaints) = action(bytes);
-        let read = Rc::new((read, complaints.sorted()));
+        self.parsed.borrow_mut().add(read.as_ref().map_or(0, |(_, template)| template.size()));
+        let read = Rc::new((read.map(|(action, _)| action), complaints.sorted()));
         self.actions.borrow_mut().insert(name.to_owned(), Rc::clone(&read));
-        read
+        Ok(read)
     }
 }
 
@@ -244,7 +260,7 @@ impl<'a> Used<'a> {
                 Ok(bytes) => {
                     self.names.borrow_mut().insert(file.clone());
                     let read = match name.starts_with("action") {
-                        true => self.library.action(&file, &bytes),
+                        true => self.library.action(&file, &bytes)?,
                         false => Rc::new((Some(ActionFile::of_dockerfile(name)), Vec::new())),
                     };
                     return Ok((file.trim_start_matches("./").to_owned(), read));

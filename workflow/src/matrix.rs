@@ -2,14 +2,18 @@
 //!
 //! Must not depend on where the values come from or how a job is run.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::expression::{Object, Value};
+use crate::budget::Budget;
+use crate::expression::{Object, Value, fold_case};
 
 /// Jobs per matrix. The same as GitHub's.
 pub const MAX_COMBINATIONS: usize = 256;
 /// Limits the combinations before `exclude` is applied.
 const MAX_LOOKED_AT: usize = 20_000;
+/// For the values of all combinations together.
+const VALUES: Budget = Budget::mebibytes(8);
 
 /// Why a matrix cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +31,9 @@ pub enum Invalid {
         made: usize,
         limit: usize,
     },
+    /// The combinations are too large. Has their size in words.
+    #[error("the combinations of the matrix take {0}")]
+    Values(String),
     /// No combination is left.
     #[error("the matrix creates no jobs: exclude removes all of them")]
     Nothing,
@@ -52,17 +59,26 @@ pub fn combinations(matrix: &Value) -> Result<Vec<Arc<Object>>, Invalid> {
     }
     let excluded = maps("exclude", matrix)?;
     let included = maps("include", matrix)?;
-    let mut made = product(&vectors)?;
-    made.retain(|one| !excluded.iter().any(|exclude| has_all(one, exclude)));
+    let mut budget = VALUES;
+    let mut take = |bytes| budget.take(bytes).map_err(|over| Invalid::Values(over.to_string()));
+    let mut made = Vec::new();
+    for index in not_excluded(&vectors, &excluded)? {
+        let one = combination(&vectors, index);
+        take(one.size())?;
+        made.push(one);
+    }
     let own: Vec<&str> = vectors.iter().map(|(name, _)| *name).collect();
     let mut alone = Vec::new();
     for include in included {
         let mut fits = false;
         for one in made.iter_mut().filter(|one| keeps_own(one, include, &own)) {
             fits = true;
+            let before = one.size();
             *one = merged(one, include, &own);
+            take(one.size().saturating_sub(before))?;
         }
         if !fits {
+            take(include.size())?;
             alone.push(include.clone());
         }
     }
@@ -95,8 +111,9 @@ fn maps<'a>(name: &str, matrix: &'a Object) -> Result<Vec<&'a Object>, Invalid> 
     list(name, value)?.iter().map(map).collect()
 }
 
-/// All combinations of the vectors' values. Empty if there are no vectors.
-fn product(vectors: &[(&str, &[Value])]) -> Result<Vec<Object>, Invalid> {
+/// The indexes of the combinations that `exclude` leaves. Empty if there are no vectors. Builds no combination,
+/// because there may be many more than a matrix may have.
+fn not_excluded(vectors: &[(&str, &[Value])], excluded: &[&Object]) -> Result<Vec<usize>, Invalid> {
     if vectors.is_empty() {
         return Ok(Vec::new());
     }
@@ -104,23 +121,47 @@ fn product(vectors: &[(&str, &[Value])]) -> Result<Vec<Object>, Invalid> {
     if count > MAX_LOOKED_AT {
         return Err(Invalid::Large { made: count, limit: MAX_COMBINATIONS });
     }
-    let combination = |index: usize| {
-        let mut rest = index;
-        let mut picked: Vec<_> = vectors
-            .iter()
-            .rev()
-            .map(|(name, values)| {
-                let value = &values[rest % values.len()];
-                rest /= values.len();
-                (*name, value.clone())
-            })
-            .collect();
-        picked.reverse();
-        let mut object = Object::default();
-        picked.into_iter().for_each(|(name, value)| object.insert(name, value));
-        object
-    };
-    Ok((0..count).map(combination).collect())
+    let by_name: HashMap<_, _> =
+        strided(vectors, count).map(|vector| (fold_case(vector.name), vector)).collect();
+    let mut left: Vec<usize> = (0..count).collect();
+    for exclude in excluded {
+        let wanted = exclude.iter().map(|(name, value)| Some((by_name.get(&fold_case(name))?, value)));
+        // An entry that names something else than a vector excludes nothing.
+        let Some(wanted) = wanted.collect::<Option<Vec<_>>>() else { continue };
+        left.retain(|index| !wanted.iter().all(|(vector, value)| same(vector.value_in(*index), value)));
+    }
+    match left.len() {
+        made if made > MAX_COMBINATIONS => Err(Invalid::Large { made, limit: MAX_COMBINATIONS }),
+        _ => Ok(left),
+    }
+}
+
+/// A vector, and the number of combinations after which its value changes.
+struct Strided<'a> {
+    name: &'a str,
+    values: &'a [Value],
+    stride: usize,
+}
+
+impl Strided<'_> {
+    fn value_in(&self, combination: usize) -> &Value {
+        &self.values[combination / self.stride % self.values.len()]
+    }
+}
+
+/// `count` is the number of all combinations.
+fn strided<'a>(vectors: &'a [(&str, &[Value])], count: usize) -> impl Iterator<Item = Strided<'a>> {
+    vectors.iter().scan(count, |stride, (name, values)| {
+        *stride /= values.len();
+        Some(Strided { name, values, stride: *stride })
+    })
+}
+
+fn combination(vectors: &[(&str, &[Value])], index: usize) -> Object {
+    let count = vectors.iter().map(|(_, values)| values.len()).product();
+    let mut object = Object::default();
+    strided(vectors, count).for_each(|vector| object.insert(vector.name, vector.value_in(index).clone()));
+    object
 }
 
 /// True if the combination has all these values.

@@ -1,8 +1,10 @@
 //! Names of actions and workflows in other repositories: `OWNER/NAME[/PATH]@REF`. As Gitea and Forgejo accept
 //! it, the name may begin with the URL of a server.
 
+use serde::{Deserialize, Serialize};
+
 /// What a `uses` names in another repository.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Remote {
     /// `OWNER/NAME`, or `https://SERVER/OWNER/NAME`.
     pub repository: String,

@@ -3,9 +3,13 @@
 //!
 //! Must not depend on what any key means or where contexts come from.
 
+use crate::budget::{Budget, ENTRY};
 use crate::diagnostic::At;
 use crate::expression::{Environment, Error, Expression, Object, Options, Value, evaluate};
 use crate::yaml::{Node, number_text};
+
+/// For a list or a map after its expressions are evaluated.
+const RESOLVED: Budget = Budget::mebibytes(8);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
@@ -61,36 +65,71 @@ impl Template {
         }
     }
 
+    /// About the bytes that it takes.
+    pub(crate) fn size(&self) -> usize {
+        let content = match &self.content {
+            Content::Null | Content::Boolean(_) | Content::Number(_) | Content::Insert => 0,
+            Content::Text(text) => text.len(),
+            Content::Expression(expression) => expression.size(),
+            Content::List(items) => items.iter().map(Self::size).sum(),
+            Content::Map(entries) => entries.iter().map(|(key, value)| key.size() + value.size()).sum(),
+            Content::Foreign(Foreign(node)) => node.size(),
+        };
+        ENTRY + content
+    }
+
     /// Evaluates all expressions in the value. The error has the place of the value with the first expression
-    /// that failed.
+    /// that failed, or that made a list or a map too large.
     pub fn resolve(&self, contexts: &Object, environment: &dyn Environment) -> Result<Value, (At, Error)> {
-        Ok(match &self.content {
+        Resolver { contexts, environment, budget: RESOLVED }.value(self)
+    }
+}
+
+struct Resolver<'a> {
+    contexts: &'a Object,
+    environment: &'a dyn Environment,
+    budget: Budget,
+}
+
+impl Resolver<'_> {
+    fn value(&mut self, template: &Template) -> Result<Value, (At, Error)> {
+        Ok(match &template.content {
             Content::Null | Content::Insert | Content::Foreign(_) => Value::Null,
             Content::Boolean(value) => Value::Boolean(*value),
             Content::Number(value) => Value::Number(*value),
             Content::Text(text) => Value::text(text),
             Content::Expression(expression) => {
-                evaluate(expression, contexts, environment, Options::default()).map_err(|e| (self.at, e))?
+                evaluate(expression, self.contexts, self.environment, Options::default())
+                    .map_err(|error| (template.at, error))?
             }
             Content::List(items) => {
-                let items: Result<_, _> =
-                    items.iter().map(|item| item.resolve(contexts, environment)).collect();
-                Value::array(items?)
+                Value::array(items.iter().map(|item| self.part(item)).collect::<Result<_, _>>()?)
             }
             Content::Map(entries) => {
                 let mut object = Object::default();
                 for (key, value) in entries {
-                    let value = value.resolve(contexts, environment)?;
+                    let value = self.part(value)?;
                     match (&key.content, &value) {
                         (Content::Insert, Value::Object(inner)) => {
                             inner.iter().for_each(|(name, value)| object.insert(name, value.clone()));
                         }
                         (Content::Insert, _) => {}
-                        _ => object.insert(&key.resolve(contexts, environment)?.as_text(), value),
+                        _ => object.insert(&self.part(key)?.as_text(), value),
                     }
                 }
                 Value::Object(std::sync::Arc::new(object))
             }
         })
+    }
+
+    /// A part of a list or a map. Only the results of expressions count: the rest is limited by the file.
+    fn part(&mut self, template: &Template) -> Result<Value, (At, Error)> {
+        let value = self.value(template)?;
+        if matches!(template.content, Content::Expression(_)) {
+            self.budget.take(value.size()).map_err(|over| {
+                (template.at, Error::evaluation(format!("the expressions of this list or map give {over}")))
+            })?;
+        }
+        Ok(value)
     }
 }

@@ -4,11 +4,15 @@
 
 use std::sync::Arc;
 
+use crate::budget::{Budget, size_of_texts};
 use crate::diagnostic::{At, Diagnostic, cut};
 use crate::expression::{NoEnvironment, Object, Value, Visit};
 use crate::matrix;
 use crate::model::{Dynamic, Job, Located, Strategy, Work};
 use crate::template::{Content, Template};
+
+/// For the names and labels of all variants of a job.
+const NAMES: Budget = Budget::mebibytes(1);
 
 /// One of the jobs that a job with a matrix becomes.
 #[derive(Debug, Clone)]
@@ -35,15 +39,23 @@ pub fn variants(job: &Job, contexts: &Object) -> Result<Vec<Variant>, Diagnostic
         }
     };
     let limits = Limits::of(&found, combinations.len())?;
+    let mut budget = NAMES;
     let variant = |(index, combination): (usize, &Option<Arc<Object>>)| {
         let mut contexts = contexts.clone();
         let matrix = combination.as_ref().map_or(Value::Null, |one| Value::Object(Arc::clone(one)));
         contexts.insert("matrix", matrix);
         contexts.insert("strategy", limits.context(index));
         let name = name(job, combination.as_deref(), &contexts)?;
-        Ok(Variant { name, labels: labels(job, &contexts)?, contexts })
+        count(job, &name, &mut budget)?;
+        Ok(Variant { name, labels: labels(job, &contexts, &mut budget)?, contexts })
     };
     combinations.iter().enumerate().map(variant).collect()
+}
+
+fn count(job: &Job, text: &String, budget: &mut Budget) -> Result<(), Diagnostic> {
+    budget
+        .take(size_of_texts([text]))
+        .map_err(|over| job.at.unsupported(format!("the names and labels of this job take {over}")))
 }
 
 /// The evaluated `strategy`, with the place of each part.
@@ -162,14 +174,20 @@ fn name(job: &Job, combination: Option<&Object>, contexts: &Object) -> Result<St
 }
 
 /// A label may be an expression that gives a list.
-fn labels(job: &Job, contexts: &Object) -> Result<Vec<String>, Diagnostic> {
+fn labels(job: &Job, contexts: &Object, budget: &mut Budget) -> Result<Vec<String>, Diagnostic> {
     let Work::Steps(work) = &job.work else { return Ok(Vec::new()) };
     let mut labels = Vec::new();
     for label in work.runs_on.iter().flat_map(|runs_on| &runs_on.labels) {
-        match value_of(label, contexts, Value::text)? {
-            Value::Array(array) => labels.extend(array.items.iter().map(|item| item.as_text().to_string())),
-            value if value.is_primitive() => labels.push(value.as_text().to_string()),
-            _ => return Err(label.at.invalid("expected a label in runs-on, found a map")),
+        let value = value_of(label, contexts, Value::text)?;
+        let items = match &value {
+            Value::Array(array) => &array.items[..],
+            Value::Object(_) => return Err(label.at.invalid("expected a label in runs-on, found a map")),
+            _ => std::slice::from_ref(&value),
+        };
+        for item in items {
+            let text = item.as_text().to_string();
+            count(job, &text, budget)?;
+            labels.push(text);
         }
     }
     match labels.iter().position(String::is_empty) {

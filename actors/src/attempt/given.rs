@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::{
-    Action, AttemptId, ClusterState, Event, JobId, JobSpec, Native, Repo, RepoId, Resources, Service,
-    StepSpec, Variables,
+    Action, AttemptId, ClusterState, Event, JobId, JobSpec, Native, Repo, RepoId, Resources, StepSpec,
+    Variables,
 };
 use workflow::expression::Value;
 use workflow::steps;
@@ -141,12 +141,7 @@ impl Given {
         };
         let course = steps::Course::new(given.course(workspace));
         let mut container = course.container(&spec.container)?;
-        let service = |service: &Service| {
-            let container = course.container(&service.container);
-            let named = |why| format!("services.{}: {why}", service.name);
-            Ok(Service { name: service.name.clone(), container: container.map_err(named)? })
-        };
-        let services: Vec<_> = spec.services.iter().map(service).collect::<Result<_, String>>()?;
+        let services = course.services()?;
         // Runs from forks get no named volumes, because later jobs of the repository would find their files
         // there.
         let of_volumes = run.repo.filter(|_| !run.event.from_fork);

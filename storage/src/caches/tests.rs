@@ -131,6 +131,21 @@ fn cached_container_files_are_restored_to_the_current_home() -> Result {
     Ok(())
 }
 
+/// Row 27.
+#[test]
+fn name_of_megabytes_is_refused_before_it_is_read() -> Result {
+    let mut tar = Builder::new(zstd::Encoder::new(Vec::new(), 1)?);
+    let mut header = Header::new_gnu();
+    header.set_entry_type(EntryType::GNULongName);
+    header.set_size(8 << 20);
+    header.set_cksum();
+    tar.append(&header, io::Read::take(io::repeat(b'a'), 8 << 20))?;
+    let (archive, to) = (tar.into_inner()?.finish()?, tempfile::tempdir()?);
+    let error = restore(&archive, LIMITS, "kept", to.path()).err().ok_or("it was restored")?;
+    assert!(error.to_string().contains("more than 1048576 bytes of headers"), "{error}");
+    Ok(())
+}
+
 /// An archive of one entry that is written without any checks.
 fn made(name: &str, kind: EntryType, link: &str, mode: u32) -> Result<Vec<u8>> {
     let mut tar = Builder::new(zstd::Encoder::new(Vec::new(), 1)?);

@@ -2,6 +2,7 @@
 //! go into a tar archive for the engine. A node wrote the archive, but the bytes may have been tampered with.
 //! So any entry that no node would have written ends the restore with an error that names it. Blocking.
 
+use std::cell::Cell;
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -63,6 +64,26 @@ pub fn unpack<W: Write>(
     })
 }
 
+/// Limits the headers of one entry, in bytes. The library reads a long name into memory, whatever its length.
+const MAX_HEADERS: u64 = 1024 * 1024;
+
+/// Fails when more is read than is allowed at the moment.
+struct Metered<'a, R> {
+    inner: R,
+    allowed: &'a Cell<u64>,
+}
+
+impl<R: Read> Read for Metered<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.allowed.get() == 0 {
+            return Err(io::Error::other(format!("an entry has more than {MAX_HEADERS} bytes of headers")));
+        }
+        let read = (&mut self.inner).take(self.allowed.get()).read(buffer)?;
+        self.allowed.set(self.allowed.get() - read as u64);
+        Ok(read)
+    }
+}
+
 fn unpack_tar<W: Write>(
     tar: impl Read,
     paths: &Paths,
@@ -73,12 +94,14 @@ fn unpack_tar<W: Write>(
     let workspace = trees::open_root(to.workspace).map_err(io_error("open the workspace"))?;
     // Limits the total size including the headers between the entries.
     let bounded = tar.take(limits.bytes.saturating_add(limits.entries.saturating_mul(4096)));
-    let mut tar = tar::Archive::new(bounded);
+    let allowed = Cell::new(MAX_HEADERS);
+    let mut tar = tar::Archive::new(Metered { inner: bounded, allowed: &allowed });
     let mut container = Builder::new(to.container);
     let mut done = Unpacked::default();
     for entry in tar.entries().map_err(failed())? {
         let mut entry = entry.map_err(failed())?;
         let (root, path) = place(&mut entry)?;
+        allowed.set(entry.size().saturating_add(MAX_HEADERS));
         let bad = |why| Error::BadEntry { entry: shown(&path), why };
         if !paths.holds(root, &path) {
             return Err(bad("is not among its paths"));

@@ -35,6 +35,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tests/crash", &["domain", "raft-store"]),
     ("tests/domain", &["domain"]),
     ("tests/fixtures", &[]),
+    ("tests/memory", &["domain", "forge", "workflow"]),
     // Clients of other systems, in a separate workspace.
     ("benches/peers", &[]),
     // A project that jobs build.

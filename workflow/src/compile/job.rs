@@ -91,6 +91,7 @@ pub(crate) fn spec(
     unfolding: &mut Unfolding<'_>,
     c: &mut Complaints,
 ) -> JobSpec {
+    unfolding.begin_job();
     let mut all = env(workflow.env.as_ref(), "env", c);
     all.extend(env(work.env.as_ref(), "env", c));
     let defaults = Defaults::default().with(&workflow.defaults, c).with(&work.defaults, c);

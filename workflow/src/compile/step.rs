@@ -1,9 +1,10 @@
 //! Converts steps to `domain::StepSpec`.
 
-use domain::{Action, StepSpec};
+use domain::{Action, ActionSource, Program, Runtime, StepSpec};
 
 use super::text::{checked, env, maybe, path, variables};
 use super::uses::{Unfolding, uses};
+use crate::budget::{size_of_texts, size_of_variables};
 use crate::complaints::Complaints;
 use crate::model::{self, Step};
 
@@ -39,9 +40,45 @@ pub(super) fn steps(
         if !unfolding.take(one.at, c) {
             break;
         }
-        made.extend(step(one, defaults, unfolding, c));
+        let converted = step(one, defaults, unfolding, c);
+        if !unfolding.take_bytes(converted.as_ref().map_or(0, size_of_step), one.at, c) {
+            break;
+        }
+        made.extend(converted);
     }
     made
+}
+
+/// About the bytes that a step takes, without the steps inside it.
+fn size_of_step(step: &StepSpec) -> usize {
+    let StepSpec { id, name, at: _, action, env, condition, timeout_minutes, continue_on_error } = step;
+    let of_source = |source: &Option<ActionSource>| {
+        size_of_texts(
+            source.iter().flat_map(|source| [&source.repository, &source.git_ref, &source.clone_url]),
+        )
+    };
+    let of_action = match action {
+        Action::Run { script, shell, working_directory } => size_of_texts([script, shell, working_directory]),
+        Action::Native { with, .. } => size_of_variables(with),
+        Action::Docker { image, with } => image.len() + size_of_variables(with),
+        Action::Composite { path, inputs, outputs, source, .. } => {
+            path.len() + size_of_variables(inputs) + size_of_variables(outputs) + of_source(source)
+        }
+        Action::Program(program) => {
+            let Program { source, path, inputs, runtime, pre, main, post } = &**program;
+            let of_runtime = match runtime {
+                Runtime::Node { .. } => 0,
+                Runtime::Container { image, args, env } => {
+                    size_of_texts(args.iter().flatten().chain([image])) + size_of_variables(env)
+                }
+            };
+            let texts = [path, main, &pre.program, &pre.condition, &post.program, &post.condition];
+            size_of_texts(texts) + size_of_variables(inputs) + of_source(source) + of_runtime
+        }
+    };
+    size_of_texts([id, name, condition, timeout_minutes, continue_on_error])
+        + size_of_variables(env)
+        + of_action
 }
 
 fn step(

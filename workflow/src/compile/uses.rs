@@ -3,6 +3,7 @@
 use domain::{Action, ActionSource, Native, Program, Variables};
 
 use super::step::{Defaults, inputs, steps};
+use crate::budget::Budget;
 use crate::complaints::Complaints;
 use crate::diagnostic::{At, cut};
 use crate::library::{Missing, Place, Used};
@@ -14,12 +15,15 @@ use crate::template::Template;
 const MAX_DEPTH: usize = 10;
 /// Per workflow file. The steps of an action count each time it is used.
 const MAX_STEPS: usize = 10_000;
+/// For the steps of one job. Each has its own copy of its defaults, and of the action that it uses.
+const STEPS: Budget = Budget::mebibytes(8);
 
 /// Expands actions into their steps, which may use actions themselves. One limit covers all steps, however
 /// they are nested.
 pub(crate) struct Unfolding<'a> {
     pub(super) files: &'a Used<'a>,
     left: usize,
+    budget: Budget,
     /// The actions that are being expanded, the outermost first.
     within: Vec<Place>,
     /// Where the workflow is, if it is in another repository.
@@ -28,7 +32,18 @@ pub(crate) struct Unfolding<'a> {
 
 impl<'a> Unfolding<'a> {
     pub(crate) fn new(files: &'a Used<'a>, source: Option<&'a ActionSource>) -> Self {
-        Self { files, left: MAX_STEPS, within: Vec::new(), source }
+        Self { files, left: MAX_STEPS, budget: STEPS, within: Vec::new(), source }
+    }
+
+    pub(super) fn begin_job(&mut self) {
+        self.budget = STEPS;
+    }
+
+    /// Counts the bytes of a step. Reports an error and returns false if the job's steps are too large.
+    pub(super) fn take_bytes(&mut self, bytes: usize, at: At, c: &mut Complaints) -> bool {
+        let Err(over) = self.budget.take(bytes) else { return true };
+        c.unsupported(at, format!("the steps of the job take {over}, those of actions included"));
+        false
     }
 
     /// Counts one more step. Reports an error and returns false if that is too many.

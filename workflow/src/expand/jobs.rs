@@ -13,7 +13,7 @@ use domain::{
 use super::needs::{depends_on_needs, each};
 use super::permissions::{self, PERMISSIONS};
 use super::values::{flag, image, minutes, text};
-use super::{Mint, Spec, concurrency, inputs};
+use super::{Mint, Spec, concurrency, inputs, size_of_job};
 use crate::compile::{
     DEFAULT_TIMEOUT_MINUTES, Extension, Unfolding, directory_of, extension, lint_of, seconds, spec, variables,
 };
@@ -59,6 +59,8 @@ pub(super) struct Builder<'a> {
     specs: Vec<SpecBytes>,
     /// The size of all `specs`.
     bytes: usize,
+    /// The size of all finished `jobs`.
+    job_bytes: usize,
     /// Converted jobs, by the path of their file and their id. All jobs of a matrix, and all calls of the
     /// same workflow, share one.
     converted: HashMap<(String, String), Rc<ConvertedJob>>,
@@ -85,6 +87,7 @@ impl<'a> Builder<'a> {
             keys: HashSet::new(),
             specs: Vec::new(),
             bytes: 0,
+            job_bytes: 0,
             converted: HashMap::new(),
             called: HashMap::new(),
         }
@@ -107,6 +110,7 @@ impl<'a> Builder<'a> {
             let needs = job.needs.iter().filter_map(|need| index(&need.value));
             self.jobs[base + number].needs = needs.map(|need| (base + need) as u16).collect();
             self.job(base + number, job, place)?;
+            self.count(base + number)?;
         }
         Ok(())
     }
@@ -124,6 +128,17 @@ impl<'a> Builder<'a> {
         self.keys.insert(job.key.clone());
         self.jobs.push(job);
         Ok(self.jobs.len() - 1)
+    }
+
+    /// Stops a run early whose jobs are far too large. Whether it fits exactly is checked when it is complete.
+    fn count(&mut self, index: usize) -> Result<(), String> {
+        let job = &self.jobs[index];
+        let group = job.concurrency.as_ref().map_or(0, |concurrency| concurrency.group.len());
+        self.job_bytes += size_of_job(job) + group + job.environment.as_ref().map_or(0, String::len);
+        if self.job_bytes > 4 * limits::MAX_SPEC_BYTES {
+            return Err(too_large(self.path, self.bytes + self.job_bytes));
+        }
+        Ok(())
     }
 
     fn job(&mut self, index: usize, job: &Job, place: &Place<'_>) -> Result<(), String> {
@@ -212,6 +227,7 @@ impl<'a> Builder<'a> {
             let key = self.free_key(&key, variant);
             let member = self.push(NewJob { group: Some(index as u16), ..NewJob::named(&key) })?;
             self.one(member, job, place, variant)?;
+            self.count(member)?;
         }
         Ok(())
     }

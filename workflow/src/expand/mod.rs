@@ -18,6 +18,7 @@ pub use triggers::triggers;
 
 use crate::compile::lint_of;
 use crate::contexts::{self, Facts};
+use crate::diagnostic::cut_at;
 use crate::events::{Happened, held_back as held_back_by};
 use crate::expression::{NoEnvironment, Object, Value};
 use crate::library::{Library, Used};
@@ -27,6 +28,9 @@ use jobs::Builder;
 /// In bytes. A failed run with a longer workflow name shows the path instead, because the name may be why it
 /// failed.
 const MAX_SHOWN_NAME: usize = 200;
+
+/// In characters. An error may quote long parts of the file.
+const MAX_ERROR: usize = 16 * 1024;
 
 /// Errors shown with a failed run.
 const MAX_LINES: usize = 20;
@@ -135,7 +139,7 @@ fn run_of(
                 let run = made.and_then(small_enough).map(|run| NewRun { warnings: said.into(), ..run });
                 Ok(run.unwrap_or_else(|why| {
                     let name = Some(name_of(&workflow, path)).filter(|name| name.len() <= MAX_SHOWN_NAME);
-                    let failed = NewRun::failed(id, path.to_owned(), why);
+                    let failed = NewRun::failed(id, path.to_owned(), cut_at(&why, MAX_ERROR));
                     NewRun { name: name.unwrap_or_else(|| path.to_owned()), ..failed }
                 }))
             }
@@ -299,14 +303,16 @@ fn concurrency(
     Ok((!group.is_empty()).then_some(Concurrency { group, cancel_in_progress, queue_all }))
 }
 
+/// The bytes of a job that count towards the size of its run.
+fn size_of_job(job: &domain::NewJob) -> usize {
+    let labels: usize = job.labels.iter().map(str::len).sum();
+    job.key.len() + job.name.len() + job.contexts.len() + labels + 2 * job.needs.len()
+}
+
 /// Refuses a run that is too large for the cluster here, so that the person who pushed sees the error.
 fn small_enough(run: NewRun) -> Result<NewRun, String> {
-    let job = |job: &domain::NewJob| {
-        let labels: usize = job.labels.iter().map(str::len).sum();
-        job.key.len() + job.name.len() + job.contexts.len() + labels + 2 * job.needs.len()
-    };
     let specs: usize = run.specs.iter().map(|spec: &SpecBytes| spec.0.len()).sum();
-    let bytes = run.name.len() + specs + run.jobs.iter().map(job).sum::<usize>();
+    let bytes = run.name.len() + specs + run.jobs.iter().map(size_of_job).sum::<usize>();
     if bytes <= limits::MAX_SPEC_BYTES {
         return Ok(run);
     }

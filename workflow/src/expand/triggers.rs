@@ -7,11 +7,16 @@ use domain::{
     ANY_WORKFLOW, DispatchInput, EventKind, Follow, Schedule, Timestamp, Triggers, WorkflowSummary,
 };
 
+use crate::budget::{Budget, size_of_texts};
 use crate::events::usual;
 use crate::expression::{NoEnvironment, Object};
 use crate::model::{Input, InputKind, Trigger, Workflow};
 use crate::read;
 use crate::schema::types_of;
+
+/// For schedules and the names of followed workflows. The cluster refuses far less than this as too large, so
+/// nobody misses those that are left out after it.
+const TEXTS: Budget = Budget::mebibytes(16);
 
 /// The event of a trigger, once for each activity type that starts the workflow. The type is empty if any does.
 fn heard(trigger: &Trigger) -> Vec<((&'static str, String), EventKind)> {
@@ -68,19 +73,22 @@ fn dispatch_input(input: &Input) -> DispatchInput {
 #[must_use]
 pub fn triggers(files: &[(String, Vec<u8>)], git_ref: &str) -> Triggers {
     let (mut schedules, mut follows, mut events) = (Vec::new(), Vec::new(), BTreeMap::new());
-    let mut summaries = Vec::new();
+    let (mut summaries, mut budget) = (Vec::new(), TEXTS);
     for (path, bytes) in files {
         let (workflow, wrong) = read(bytes);
-        summaries.push(summary(path, workflow.as_ref().filter(|_| wrong.is_empty())));
+        // Limit each summary at once, so that the long inputs of many files are never held together.
+        let own = summary(path, workflow.as_ref().filter(|_| wrong.is_empty()));
+        summaries.extend_from_slice(&WorkflowSummary::within_limits(vec![own]));
         let Some(workflow) = workflow else { continue };
         events.extend(workflow.on.iter().flat_map(heard));
-        if !wrong.is_empty() {
+        if !wrong.is_empty() || budget.check().is_err() {
             continue;
         }
         for trigger in &workflow.on {
             for schedule in &trigger.schedules {
                 let zone = schedule.timezone.as_ref().map(|zone| zone.value.clone()).unwrap_or_default();
                 let cron = schedule.cron.value.clone();
+                budget.add(size_of_texts([path, &cron, &zone]));
                 schedules.push(Schedule { path: path.clone(), cron, zone, last: Timestamp(0) });
             }
             if trigger.event.value == "workflow_run" {
@@ -89,6 +97,7 @@ pub fn triggers(files: &[(String, Vec<u8>)], git_ref: &str) -> Triggers {
                 let is_pattern = |name: &String| name.contains(['*', '?', '+', '[', '!']);
                 let has_pattern = trigger.workflows.iter().any(|name| is_pattern(&name.value));
                 let workflows = names.chain(has_pattern.then(|| ANY_WORKFLOW.to_owned())).collect();
+                budget.add(size_of_texts(trigger.workflows.iter().map(|name| &name.value)));
                 let all = trigger.types.is_empty();
                 let (requested, completed) = (all || has("requested"), all || has("completed"));
                 follows.push(Follow { path: path.clone(), workflows, requested, completed });

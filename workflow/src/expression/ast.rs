@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::value::Value;
+use crate::budget::ENTRY;
 
 /// A parsed expression. Cheap to clone.
 #[derive(Clone)]
@@ -100,9 +101,27 @@ impl Expression {
     pub fn visit(&self, see: &mut dyn FnMut(Visit<'_>)) {
         self.root.visit(see);
     }
+
+    /// About the bytes that the text and its tree take.
+    pub(crate) fn size(&self) -> usize {
+        2 * self.text.len() + ENTRY * self.root.count()
+    }
 }
 
 impl Node {
+    /// The number of nodes in this tree.
+    fn count(&self) -> usize {
+        1 + match self {
+            Self::Literal(_) | Self::Context(_) => 0,
+            Self::All(of) | Self::Not(of) => of.count(),
+            Self::Index(of, index) => of.count() + index.count(),
+            Self::Compare(first, rest) => {
+                first.count() + rest.iter().map(|(_, operand)| operand.count()).sum::<usize>()
+            }
+            Self::And(parts) | Self::Or(parts) | Self::Call(_, parts) => parts.iter().map(Self::count).sum(),
+        }
+    }
+
     fn visit(&self, see: &mut dyn FnMut(Visit<'_>)) {
         match self {
             Self::Literal(_) => {}

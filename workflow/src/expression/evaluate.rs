@@ -59,7 +59,7 @@ pub fn evaluate(
     environment: &dyn Environment,
     options: Options,
 ) -> Result<Value, Error> {
-    let memory = Memory { most: options.max_memory, used: 0 };
+    let memory = Memory { most: options.max_memory, used: 0, json: 0 };
     Evaluator { contexts, environment, memory }.value(&expression.root)
 }
 
@@ -73,7 +73,14 @@ pub(crate) struct Evaluator<'a> {
 pub(crate) struct Memory {
     most: usize,
     used: usize,
+    /// Bytes of JSON whose values may still be in use. GitHub does not count them.
+    json: usize,
 }
+
+/// Limits [`Memory::json`]. Twice what a step can write to its outputs.
+const MAX_JSON: usize = 2 * 1024 * 1024;
+/// For the patterns of one `hashFiles` together, in bytes. They become regular expressions.
+const MAX_PATTERNS: usize = 64 * 1024;
 
 impl Memory {
     /// The limit for one more text, in bytes.
@@ -90,6 +97,12 @@ impl Memory {
         if self.used > self.most { Err(Self::exceeded()) } else { Ok(()) }
     }
 
+    /// Counts a text before it is parsed as JSON.
+    pub(crate) fn json(&mut self, text: &str) -> Result<(), Error> {
+        self.json += text.len();
+        if self.json > MAX_JSON { Err(Self::exceeded()) } else { Ok(()) }
+    }
+
     /// Counts a new text.
     pub(crate) fn text(&mut self, text: &str) -> Result<(), Error> {
         self.take(OVERHEAD + 2 * text.encode_utf16().count())
@@ -101,6 +114,19 @@ const OVERHEAD: usize = 26;
 
 impl Evaluator<'_> {
     pub(crate) fn value(&mut self, node: &Node) -> Result<Value, Error> {
+        let before = self.memory.json;
+        let value = self.compute(node)?;
+        // A single value keeps at most itself of the JSON that it was taken from.
+        let kept = match &value {
+            Value::Array(_) | Value::Object(_) => usize::MAX,
+            Value::String(text) => text.len(),
+            Value::Null | Value::Boolean(_) | Value::Number(_) => 0,
+        };
+        self.memory.json = self.memory.json.min(before.saturating_add(kept));
+        Ok(value)
+    }
+
+    fn compute(&mut self, node: &Node) -> Result<Value, Error> {
         match node {
             Node::Literal(value) => Ok(value.clone()),
             Node::Context(name) => unless_withheld(self.context(name), None),
@@ -156,8 +182,12 @@ impl Evaluator<'_> {
                 Value::Boolean(self.environment.status(status, &of).map_err(Error::evaluation)?)
             }
             (None, "hashfiles") => {
-                let patterns: Vec<String> =
-                    self.all_of(arguments)?.iter().map(|value| value.as_text().as_ref().to_owned()).collect();
+                let patterns: Vec<_> = self.all_of(arguments)?.iter().map(Value::as_text).collect();
+                if patterns.iter().map(|pattern| pattern.len()).sum::<usize>() > MAX_PATTERNS {
+                    let why = format!("the patterns of hashFiles have more than {MAX_PATTERNS} bytes");
+                    return Err(Error::evaluation(why));
+                }
+                let patterns: Vec<_> = patterns.iter().map(ToString::to_string).collect();
                 Value::text(self.environment.hash_files(&patterns).map_err(Error::evaluation)?)
             }
             _ => functions::call(self, name, arguments)?,

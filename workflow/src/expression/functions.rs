@@ -6,6 +6,7 @@ use super::error::Error;
 use super::evaluate::{Evaluator, Memory, items};
 use super::json;
 use super::value::{Value, fold_case};
+use crate::diagnostic::cut;
 
 /// `name` is in lower case. The parser has already checked the number of arguments.
 pub(crate) fn call(evaluator: &mut Evaluator<'_>, name: &str, arguments: &[Node]) -> Result<Value, Error> {
@@ -22,7 +23,7 @@ pub(crate) fn call(evaluator: &mut Evaluator<'_>, name: &str, arguments: &[Node]
         ("tojson", [value]) => {
             json::print(value, evaluator.memory.left()).map(Value::text).ok_or_else(Memory::exceeded)
         }
-        ("fromjson", [text]) => from_json(&text.as_text()),
+        ("fromjson", [text]) => from_json(&text.as_text(), &mut evaluator.memory),
         _ => Err(Error::evaluation(format!("Unrecognized function: '{name}'"))),
     }
 }
@@ -74,7 +75,8 @@ fn join(of: &Value, separator: Option<&Value>, memory: &Memory) -> Result<Value,
     Ok(Value::text(joined))
 }
 
-fn from_json(text: &str) -> Result<Value, Error> {
+fn from_json(text: &str, memory: &mut Memory) -> Result<Value, Error> {
+    memory.json(text)?;
     if text.trim().is_empty() {
         return Err(Error::evaluation("empty input"));
     }
@@ -84,7 +86,7 @@ fn from_json(text: &str) -> Result<Value, Error> {
 
 /// `{0}` is the first argument. `{{` and `}}` are literal braces.
 fn format(pattern: &str, arguments: &[Value], memory: &Memory) -> Result<Value, Error> {
-    let invalid = || Error::evaluation(format!("The following format string is invalid: {pattern}"));
+    let invalid = || Error::evaluation(format!("The following format string is invalid: {}", cut(pattern)));
     let (mut out, mut rest) = (String::new(), pattern);
     while let Some(brace) = rest.find(['{', '}']) {
         out.push_str(&rest[..brace]);
@@ -100,7 +102,7 @@ fn format(pattern: &str, arguments: &[Value], memory: &Memory) -> Result<Value, 
             let argument = number.parse().ok().and_then(|number: usize| arguments.get(number));
             let Some(argument) = argument else {
                 let what = "The following format string references more arguments than were supplied";
-                return Err(Error::evaluation(format!("{what}: {pattern}")));
+                return Err(Error::evaluation(format!("{what}: {}", cut(pattern))));
             };
             out.push_str(&argument.as_text());
             after

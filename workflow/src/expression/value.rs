@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::number;
+use crate::budget::ENTRY;
 
 /// A value. Arrays and objects are shared, and each equals only itself.
 #[derive(Debug, Clone)]
@@ -60,6 +61,19 @@ impl Value {
 
     pub(crate) fn filtered(items: Vec<Self>) -> Self {
         Self::Array(Arc::new(Array { items, filtered: true }))
+    }
+
+    /// About the bytes that a full copy would take. Shared parts count each time, as they do when the value is
+    /// written out.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                Self::Null | Self::Boolean(_) | Self::Number(_) => 0,
+                Self::String(text) => text.len(),
+                Self::Array(array) => array.items.iter().map(Self::size).sum(),
+                Self::Object(object) => object.size(),
+            }
     }
 
     /// False, null, zero, NaN and the empty string are falsy. Everything else is truthy.
@@ -213,6 +227,12 @@ impl Object {
         let name = name.map(fold_case);
         let found = self.withheld.iter().find(|(known, _)| name.as_ref().is_none_or(|name| name == known));
         found.map(|(_, why)| &**why)
+    }
+
+    /// See [`Value::size`].
+    pub(crate) fn size(&self) -> usize {
+        // Each name is stored as written and in folded case.
+        ENTRY + self.iter().map(|(name, value)| ENTRY + 2 * name.len() + value.size()).sum::<usize>()
     }
 
     /// In order.

@@ -50,8 +50,8 @@ impl ActionFile {
     }
 }
 
-/// Returns the action, if it could be read, and its problems.
-pub(crate) fn action(bytes: &[u8]) -> (Option<ActionFile>, Complaints) {
+/// Returns the action with its template, if it could be read, and its problems.
+pub(crate) fn action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Complaints) {
     let mut c = Complaints::default();
     let node = match yaml::parse(bytes) {
         Ok(node) => node,
@@ -82,7 +82,7 @@ pub(crate) fn action(bytes: &[u8]) -> (Option<ActionFile>, Complaints) {
         version => of_node(runs, version, &mut c),
     };
     let inputs = get(&template, "inputs").map(inputs).unwrap_or_default();
-    (Some(ActionFile { inputs, runs }), c)
+    (Some((ActionFile { inputs, runs }, template)), c)
 }
 
 /// The value of `runs.using`, which decides what else the file may have.

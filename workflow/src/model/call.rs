@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 
 use domain::ActionSource;
+use serde::{Deserialize, Serialize};
 
 use super::fields::{Dynamic, entries};
 use super::job::{Call, Job, Secrets, Work};
@@ -37,7 +38,7 @@ pub trait Files {
 }
 
 /// The result of a search for an action of another repository.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pinned {
     /// Other repositories cannot be asked here, for example while a file is only checked.
     Unknown,

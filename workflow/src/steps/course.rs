@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use domain::{Action, Annotation, Container, Native, Outcome, StepSpec, Variables};
+use domain::{Action, Annotation, Native, Outcome, StepSpec, Variables};
 
 use super::commands::Command;
 use super::end::{Annotations, End, Note};
-use super::evaluate::{Evaluator, to_object};
+use super::evaluate::{Evaluator, replace, to_object};
+use super::kept::Kept;
 use super::level::{self, Level};
 use super::order::{Args, Given, Image, Next, Order, What};
-use super::over::Over;
+use super::over::{Over, Understood};
 use super::programs::{self, Early, Later, Stage, StepPath, ToDo, UsedProgram, input, last_of_each};
 use super::shell;
+use crate::budget::size_of_variables;
 use crate::contexts;
 use crate::expression::Environment;
 use crate::graph;
@@ -53,6 +55,7 @@ pub struct Course {
     pub(super) later: Vec<Later>,
     /// What actions have saved for their later parts.
     pub(super) states: BTreeMap<StepPath, Variables>,
+    kept: Kept,
     open: Option<Open>,
     count: u32,
     /// Milliseconds. Pauses of the job do not count.
@@ -81,6 +84,7 @@ impl Course {
             early: VecDeque::new(),
             later: Vec::new(),
             states: BTreeMap::new(),
+            kept: Kept::default(),
             open: None,
             count: 0,
             now: 0,
@@ -105,25 +109,6 @@ impl Course {
         }
         course.early = programs::with_pre(&course.given.spec.steps);
         course
-    }
-
-    /// Evaluates the expressions of one of the job's containers.
-    pub fn container(&self, container: &Container) -> Result<Container, String> {
-        let e = self.before();
-        let texts = |field: &str, texts: &[String]| {
-            texts.iter().map(|text| e.text(field, text)).collect::<Result<Vec<_>, _>>()
-        };
-        let (user, password) = &container.credentials;
-        Ok(Container {
-            image: e.name("image", &container.image)?,
-            env: e.variables("env", &container.env)?,
-            ports: texts("ports", &container.ports)?,
-            volumes: texts("volumes", &container.volumes)?,
-            options: e.text("options", &container.options)?,
-            credentials: (e.text("credentials", user)?, e.text("credentials", password)?),
-            entrypoint: e.text("entrypoint", &container.entrypoint)?,
-            command: e.text("command", &container.command)?,
-        })
     }
 
     /// Returns the notes since the last call.
@@ -180,8 +165,8 @@ impl Course {
     }
 
     /// The order with this number has ended. Unknown or repeated numbers are ignored.
-    pub fn over(&mut self, number: u32, over: Over) {
-        let Some(open) = self.open.take_if(|open| open.order.number == number) else { return };
+    pub fn over(&mut self, number: u32, mut over: Over) {
+        let Some(mut open) = self.open.take_if(|open| open.order.number == number) else { return };
         let step = open.order.step;
         if over.outcome == Outcome::TimedOut {
             self.end_limit(open.limited_by);
@@ -196,12 +181,7 @@ impl Course {
             }
             return;
         }
-        let mut understood = over.written.understand();
-        if let Some(name) = open.refused {
-            understood.wrong.push(format!(
-                "the command {name} is disabled; write to the file $GITHUB_ENV or $GITHUB_PATH instead"
-            ));
-        }
+        let understood = self.understand(&mut open, &mut over);
         let mut reason = over.answer.why.unwrap_or_default();
         if !reason.is_empty() {
             self.say(step, &reason);
@@ -217,19 +197,16 @@ impl Course {
             self.say(step, &why);
             self.annotations.warn(step, why);
         }
-        for (name, value) in understood.env {
-            self.env.retain(|(known, _)| *known != name);
-            self.env.push((name, value));
-        }
+        replace(&mut self.env, understood.env);
         self.paths.extend(understood.paths);
         if !over.written.summary.is_empty() {
             self.notes.push(Note::Summary { step, text: over.written.summary });
         }
-        let outputs = [open.outputs, understood.outputs, over.answer.outputs].concat();
+        let outputs = understood.outputs;
         let mut may_fail = open.may_fail;
         if let Some(used) = open.used {
             may_fail = used.may_fail;
-            self.save(&used.path, [open.states, understood.states].concat());
+            self.save(&used.path, understood.states);
             if open.stage != Stage::Post {
                 self.leave_post(step, used);
             }
@@ -247,6 +224,31 @@ impl Course {
                 self.fail_outside_steps(outcome, reason);
             }
         }
+    }
+
+    /// Takes all that a step leaves for later: from its commands, its files and its answer. Drops it if the job
+    /// has no room for it.
+    fn understand(&mut self, open: &mut Open, over: &mut Over) -> Understood {
+        let mut found = over.written.understand();
+        if let Some(name) = open.refused {
+            found.wrong.push(format!(
+                "the command {name} is disabled; write to the file $GITHUB_ENV or $GITHUB_PATH instead"
+            ));
+        }
+        found.outputs.splice(..0, open.outputs.drain(..));
+        found.outputs.append(&mut over.answer.outputs);
+        found.states.splice(..0, open.states.drain(..));
+        let of_post = match (&open.used, &open.order.what) {
+            (Some(used), _) if open.stage != Stage::Post => used.size_of_post(),
+            (_, What::Native { with, env, .. }) if over.answer.post.is_some() => {
+                size_of_variables(env) + with.values().map(String::len).sum::<usize>()
+            }
+            _ => 0,
+        };
+        let Err(why) = self.kept.take(found.size() + of_post) else { return found };
+        (open.used, over.answer.post) = (None, None);
+        found.wrong.push(why);
+        Understood { wrong: found.wrong, left_out: found.left_out, ..Understood::default() }
     }
 
     /// The next order. `files` answers `hashFiles`.
@@ -486,6 +488,8 @@ impl Course {
         let place = step.map(|step| Evaluator::place(&self.given.path, step)).unwrap_or_default();
         let outputs = self.evaluator(&env, files, place).variables("outputs", &variables);
         self.levels.pop();
+        let outputs =
+            outputs.and_then(|outputs| self.kept.take(size_of_variables(&outputs)).map(|()| outputs));
         let mut reason = self.why_within.take();
         let outputs = outputs.unwrap_or_else(|why| {
             self.say(self.index(), &why);

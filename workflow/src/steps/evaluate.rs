@@ -1,11 +1,13 @@
 //! Evaluates the expressions of a step. Errors name the field and the place of the step.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use domain::{StepSpec, Variables};
 
+use crate::budget::{Budget, size_of_texts, size_of_variables};
 use crate::complaints::Complaints;
-use crate::diagnostic::At;
+use crate::diagnostic::{At, cut_at};
 use crate::expression::{Environment, Expression, Function, NoEnvironment, Object, Scope, Value};
 use crate::graph;
 use crate::model::Condition;
@@ -28,6 +30,11 @@ const CONDITION: Scope = Scope {
     ],
 };
 
+/// For a list or a map, such as `env`, after it is evaluated. Linux gives a process half as much.
+const EVALUATED: Budget = Budget::mebibytes(4);
+/// In characters. An error may quote a long value.
+const MAX_ERROR: usize = 2000;
+
 pub(super) struct Evaluator<'a> {
     pub(super) contexts: Object,
     pub(super) files: &'a dyn Environment,
@@ -48,7 +55,11 @@ impl Evaluator<'_> {
 
     fn complain(&self, field: &str, why: impl std::fmt::Display) -> String {
         let place = if self.place.is_empty() { String::new() } else { format!("{}: ", self.place) };
-        format!("{place}{field}: {why}")
+        cut_at(&format!("{place}{field}: {why}"), MAX_ERROR)
+    }
+
+    fn count(&self, field: &str, bytes: usize, budget: &mut Budget) -> Result<(), String> {
+        budget.take(bytes).map_err(|over| self.complain(field, format!("the values take {over}")))
     }
 
     fn value(&self, field: &str, text: &str) -> Result<Value, String> {
@@ -77,26 +88,38 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Evaluates names and values. An entry without a name is a map whose entries are inserted.
-    pub(super) fn variables(&self, field: &str, variables: &Variables) -> Result<Variables, String> {
-        let mut found = Variables::new();
-        for (name, text) in variables {
-            if !name.is_empty() {
-                found.push((name.clone(), self.text(&format!("{field}.{name}"), text)?));
-                continue;
-            }
-            match self.value(field, text)? {
-                Value::Object(map) => {
-                    found.extend(
-                        map.iter().map(|(name, value)| (name.to_owned(), value.as_text().to_string())),
-                    );
-                }
-                Value::Null => {}
-                other if other.as_text().is_empty() => {}
-                _ => return Err(self.complain(field, "expected a map of names and values")),
-            }
+    pub(super) fn texts(&self, field: &str, texts: &[String]) -> Result<Vec<String>, String> {
+        let (mut found, mut budget) = (Vec::new(), EVALUATED);
+        for text in texts {
+            let text = self.text(field, text)?;
+            self.count(field, size_of_texts([&text]), &mut budget)?;
+            found.push(text);
         }
         Ok(found)
+    }
+
+    /// Evaluates names and values. An entry without a name is a map whose entries are inserted.
+    pub(super) fn variables(&self, field: &str, variables: &Variables) -> Result<Variables, String> {
+        let (mut found, mut budget) = (Variables::new(), EVALUATED);
+        for (name, text) in variables {
+            let entries = match name.as_str() {
+                "" => self.inserted(field, text)?,
+                _ => vec![(name.clone(), self.text(&format!("{field}.{name}"), text)?)],
+            };
+            self.count(field, size_of_variables(&entries), &mut budget)?;
+            found.extend(entries);
+        }
+        Ok(found)
+    }
+
+    fn inserted(&self, field: &str, text: &str) -> Result<Variables, String> {
+        match self.value(field, text)? {
+            Value::Object(map) => {
+                Ok(map.iter().map(|(name, value)| (name.to_owned(), value.as_text().to_string())).collect())
+            }
+            other if other.as_text().is_empty() => Ok(Variables::new()),
+            _ => Err(self.complain(field, "expected a map of names and values")),
+        }
     }
 
     /// An empty text is false.
@@ -144,17 +167,23 @@ impl Evaluator<'_> {
 
 /// Converts variables to a context. Of duplicate names, the last value counts.
 pub(super) fn to_object(variables: &[(String, String)]) -> Value {
-    let mut found: Vec<(&str, &str)> = Vec::new();
-    for (name, value) in variables {
-        match found.iter_mut().find(|(known, _)| *known == name) {
-            Some(known) => known.1 = value,
-            None => found.push((name, value)),
+    let last: HashMap<_, _> = variables.iter().map(|(name, value)| (name, value)).collect();
+    let mut object = Object::default();
+    for (name, _) in variables {
+        if object.get(name).is_none() {
+            object.insert(name, Value::text(last[name]));
         }
     }
-    Value::Object(Arc::new(found.into_iter().fold(Object::default(), |mut object, (name, value)| {
-        object.insert(name, Value::text(value));
-        object
-    })))
+    Value::Object(Arc::new(object))
+}
+
+/// Appends variables, and removes earlier ones of the same names.
+pub(super) fn replace(variables: &mut Variables, new: Variables) {
+    let mut names = HashSet::new();
+    let mut new: Variables = new.into_iter().rev().filter(|(name, _)| names.insert(name.clone())).collect();
+    new.reverse();
+    variables.retain(|(name, _)| !names.contains(name));
+    variables.extend(new);
 }
 
 /// Parses JSON. The error says what is wrong.

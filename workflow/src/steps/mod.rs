@@ -9,11 +9,13 @@
 
 pub mod commands;
 mod conclude;
+mod containers;
 mod contexts;
 mod course;
 mod end;
 mod evaluate;
 mod files;
+mod kept;
 mod level;
 mod limits;
 mod order;

@@ -2,10 +2,11 @@
 //! Rules: actions/runner `ActionRunner.cs`, `NodeScriptActionHandler.cs`, `ContainerActionHandler.cs`.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use domain::{Action, ActionSource, Hook, Native, Program, Runtime, StepSpec, Variables};
 
-use super::evaluate::{Evaluator, to_object};
+use super::evaluate::{Evaluator, replace, to_object};
 use super::order::{Args, Image, What};
 use super::over;
 use super::{Course, level, server_url};
@@ -60,7 +61,7 @@ pub(super) struct Early {
     of: StepSpec,
     called: String,
     /// Inputs and `env` of the actions around it, the outermost first. Text.
-    around: Vec<(Variables, Variables)>,
+    around: Vec<Arc<(Variables, Variables)>>,
 }
 
 /// What an action left to do at the end of the job.
@@ -87,14 +88,14 @@ pub(super) fn with_pre(steps: &[StepSpec]) -> VecDeque<Early> {
 fn collect(
     steps: &[StepSpec],
     path: &[usize],
-    around: &[(Variables, Variables)],
+    around: &[Arc<(Variables, Variables)>],
     found: &mut VecDeque<Early>,
 ) {
     for (at, step) in steps.iter().enumerate() {
         let path = [path, &[at]].concat();
         match &step.action {
             Action::Composite { inputs, steps, source, .. } if source.is_some() => {
-                let own = (inputs.clone(), step.env.clone());
+                let own = Arc::new((inputs.clone(), step.env.clone()));
                 collect(steps, &path, &[around, &[own]].concat(), found);
             }
             Action::Program(program) if program.source.is_some() && !program.pre.program.is_empty() => {
@@ -127,7 +128,7 @@ impl Course {
     ) -> Result<Option<(UsedProgram, What)>, String> {
         let Early { path, program, of, called, around, .. } = early;
         let (mut contexts, mut env_around) = (self.contexts(&self.env), Variables::new());
-        for (inputs, env) in &around {
+        for (inputs, env) in around.iter().map(Arc::as_ref) {
             (contexts, env_around) = self.with_env(&contexts, (&env_around, env), files)?;
             let inputs = self.seeing(&contexts, files).variables("with", &last_of_each(inputs))?;
             contexts = contexts.without(OUTSIDE_ACTIONS).with([("inputs", to_object(&inputs))]);
@@ -204,11 +205,7 @@ impl Course {
 
     /// Keeps what an action has saved for its later parts.
     pub(super) fn save(&mut self, path: &StepPath, states: Variables) {
-        let saved = self.states.entry(path.clone()).or_default();
-        for (name, value) in states {
-            saved.retain(|(known, _)| *known != name);
-            saved.push((name, value));
-        }
+        replace(self.states.entry(path.clone()).or_default(), states);
     }
 
     /// Notes that an action has something to do after all steps.
@@ -278,10 +275,7 @@ impl Course {
                 let evaluator = Evaluator { contexts, files: &NoEnvironment, expressions: true, place };
                 let with: BTreeMap<_, _> = with.into_iter().collect();
                 let args = match args {
-                    Some(args) => {
-                        let args = args.iter().map(|text| evaluator.text("args", text));
-                        Args::List(args.collect::<Result<_, _>>()?)
-                    }
+                    Some(args) => Args::List(evaluator.texts("args", args)?),
                     None => Args::Text(input(&with, "args")),
                 };
                 let own = evaluator.variables("env", own)?;

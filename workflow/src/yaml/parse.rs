@@ -4,7 +4,10 @@ use std::collections::HashMap;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, Span, StrInput, Tag};
 
-use super::{Key, MAX_BYTES, MAX_DEPTH, MAX_VALUES, Node, Plain, Scalar, TAG_HINT, Value, indentation};
+use super::{
+    ANCHORS, Key, MAX_BYTES, MAX_DEPTH, MAX_VALUES, Node, Plain, Scalar, TAG_HINT, TEXT, Value, indentation,
+};
+use crate::budget::Budget;
 use crate::diagnostic::{At, Diagnostic, cut};
 
 impl From<&Marker> for At {
@@ -32,6 +35,8 @@ fn document(text: &str) -> Result<Node, Diagnostic> {
         events: Parser::new_from_str(text),
         lines,
         values: 0,
+        text: TEXT,
+        anchors: ANCHORS,
         anchored: HashMap::new(),
         last: 1,
         looked: (At::START, 0),
@@ -53,6 +58,8 @@ struct Reader<'input> {
     events: Parser<'input, StrInput<'input>>,
     lines: Vec<&'input str>,
     values: usize,
+    text: Budget,
+    anchors: Budget,
     anchored: HashMap<usize, Measured>,
     /// The line where the last event ended.
     last: usize,
@@ -66,6 +73,8 @@ struct Reader<'input> {
 struct Measured {
     node: Node,
     values: usize,
+    /// The bytes of its keys and scalars.
+    text: usize,
     height: usize,
 }
 
@@ -142,6 +151,14 @@ impl<'input> Reader<'input> {
         Ok(())
     }
 
+    fn count_text(&mut self, at: At, bytes: usize) -> Result<(), Diagnostic> {
+        self.text.take(bytes).map_err(|over| {
+            at.unsupported(format!(
+                "the file has {over} of text, because each alias counts as what it stands for"
+            ))
+        })
+    }
+
     fn node(&mut self, event: Event<'input>, at: At, depth: usize) -> Result<Measured, Diagnostic> {
         let anchor = match &event {
             Event::Scalar(_, _, anchor, _)
@@ -151,9 +168,10 @@ impl<'input> Reader<'input> {
             other => return Err(at.invalid(format!("unexpected {other:?}"))),
         };
         self.count(at, 1, depth)?;
-        let before = self.values;
+        let (values_before, text_before) = (self.values, self.text.used());
         let (value, height) = match event {
             Event::Scalar(text, style, _, tag) => {
+                self.count_text(at, text.len())?;
                 (Value::Scalar(scalar(&text, style, tag.as_deref(), at)?), 0)
             }
             Event::SequenceStart(_, tag) => {
@@ -166,8 +184,14 @@ impl<'input> Reader<'input> {
             }
             other => return Err(at.invalid(format!("unexpected {other:?}"))),
         };
-        let measured = Measured { node: Node { at, value }, values: self.values - before + 1, height };
+        let (values, text) = (self.values - values_before + 1, self.text.used() - text_before);
+        let measured = Measured { node: Node { at, value }, values, text, height };
         if anchor != 0 {
+            self.anchors.take(measured.node.size()).map_err(|over| {
+                at.unsupported(format!(
+                    "the values with anchors take {over}; put fewer anchors inside each other"
+                ))
+            })?;
             self.anchored.insert(anchor, measured.clone());
         }
         Ok(measured)
@@ -179,8 +203,9 @@ impl<'input> Reader<'input> {
         let Some(measured) = self.anchored.get(&anchor) else {
             return Err(at.invalid("the alias refers to a value that contains it"));
         };
-        let (values, height) = (measured.values, measured.height);
+        let (values, text, height) = (measured.values, measured.text, measured.height);
         self.count(at, values, depth + height)?;
+        self.count_text(at, text)?;
         self.anchored.get(&anchor).cloned().ok_or_else(|| at.invalid("the alias refers to an unknown anchor"))
     }
 
@@ -204,6 +229,7 @@ impl<'input> Reader<'input> {
             let key = match self.next()? {
                 (Event::MappingEnd, _) => return Ok((Value::Map(entries), height)),
                 (Event::Scalar(text, style, 0, tag), at) => {
+                    self.count_text(at, text.len())?;
                     Key { at, text: scalar(&text, style, tag.as_deref(), at)?.as_text() }
                 }
                 (_, at) => return Err(at.invalid("a key must be a single value without an anchor")),
