@@ -10,6 +10,7 @@ mod clock;
 pub mod contexts;
 pub mod gateway;
 pub mod health;
+pub mod isolation;
 pub mod keys;
 pub mod mailbox;
 pub mod metrics;

@@ -98,10 +98,11 @@ async fn adopted_attempts_keep_their_slots() {
     let handle = root::start(Parts {
         replica: Arc::clone(&copy) as _,
         work: Arc::clone(&work) as _,
-        sources: Sources {
-            mirrors: Mirrors::new(dir.path().join("mirrors"), Duration::from_secs(5)),
-            rules: Arc::default(),
-        },
+        sources: Sources::new(
+            Mirrors::new(dir.path().join("mirrors"), Duration::from_secs(5)),
+            Arc::default(),
+            Default::default(),
+        ),
         wire: None,
         bulk: None,
         gateway: gateway::Options::new(ME, name, facts.boot),

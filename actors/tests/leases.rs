@@ -91,10 +91,11 @@ fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> Parts {
     Parts {
         replica: Arc::clone(&replica),
         work: Arc::new(MuteWork(Arc::clone(mute))),
-        sources: Sources {
-            mirrors: Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
-            rules: Arc::default(),
-        },
+        sources: Sources::new(
+            Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
+            Arc::default(),
+            Default::default(),
+        ),
         wire: None,
         bulk: None,
         gateway: gateway::Options::new(ME, name, boot),

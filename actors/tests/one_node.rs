@@ -45,10 +45,11 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Part
     Parts {
         replica: Arc::clone(copy) as _,
         work: Arc::new(BenchWork(Arc::clone(bench))),
-        sources: Sources {
-            mirrors: Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
-            rules: Arc::default(),
-        },
+        sources: Sources::new(
+            Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
+            Arc::default(),
+            Default::default(),
+        ),
         wire: None,
         bulk: None,
         gateway: gateway::Options::new(ME, name, boot),

@@ -58,10 +58,11 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, vault: &Vault, pat
     Parts {
         replica: Arc::clone(copy) as _,
         work: Arc::new(BenchWork(Arc::clone(bench))),
-        sources: Sources {
-            mirrors: Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
-            rules: Arc::default(),
-        },
+        sources: Sources::new(
+            Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
+            Arc::default(),
+            Default::default(),
+        ),
         wire: None,
         bulk: None,
         gateway: gateway::Options::new(ME, "n1".parse().unwrap(), BootId(1)),

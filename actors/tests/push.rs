@@ -130,7 +130,7 @@ async fn start_on(
     let handle = root::start(Parts {
         replica: Arc::clone(&copy) as _,
         work: Arc::new(work),
-        sources: Sources { mirrors, rules: published.rules },
+        sources: Sources::new(mirrors, published.rules, Default::default()),
         wire: None,
         bulk: None,
         gateway: gateway::Options::new(node, name, boot),

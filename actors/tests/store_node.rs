@@ -75,10 +75,11 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
     let node = root::start(Parts {
         replica: Arc::new(store.clone()),
         work: Arc::new(BenchWork(Arc::clone(&bench))),
-        sources: Sources {
-            mirrors: Mirrors::new(dir.path().join("mirrors"), Duration::from_secs(5)),
-            rules: Arc::default(),
-        },
+        sources: Sources::new(
+            Mirrors::new(dir.path().join("mirrors"), Duration::from_secs(5)),
+            Arc::default(),
+            Default::default(),
+        ),
         wire: Some(gateway::Wire { dialer, incoming }),
         bulk: None,
         gateway: gateway::Options::new(me, name.parse().unwrap(), boot),

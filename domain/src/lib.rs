@@ -46,9 +46,9 @@ mod trigger;
 pub use action::{ActionSource, Hook, PinnedAction, Program, Runtime};
 pub use added::{Added, FIRST_FORMAT, FORMAT, in_version, write_format};
 pub use apply::{
-    AddCopies, AnnounceContents, AnnounceKeys, AnnounceTraits, CloseSession, DeleteArtifact, DropCopies,
-    EndReservation, ExpireArtifacts, FinishAttempt, FreeSlot, Hold, LaterCommand, OpenSession, PutArtifact,
-    PutEnvironmentSecret, PutPolicy, PutRule, RaiseRelease, RemoveEnvironmentSecret, RemoveRule,
+    AddCopies, AnnounceContents, AnnounceKeys, AnnounceTraits, CancelDelivery, CloseSession, DeleteArtifact,
+    DropCopies, EndReservation, ExpireArtifacts, FinishAttempt, FreeSlot, Hold, LaterCommand, OpenSession,
+    PutArtifact, PutEnvironmentSecret, PutPolicy, PutRule, RaiseRelease, RemoveEnvironmentSecret, RemoveRule,
     ReportNotification, RerunJobs, RerunScope, Reseal, ResealRule, Reserve, SealLogs, SendResult, Session,
     is_same_source,
 };

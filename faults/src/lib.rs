@@ -8,8 +8,9 @@
 //! - `panic:POINT[:TIMES]`: panic at that point, this many times or always.
 //! - `abort:POINT`: end the process there, as `kill -9` does.
 //! - `stall:POINT:MILLIS`: block there for that time.
-//! - `bug:NAME`: a bug that the chaos suite must find.
+//! - `bug:NAME`: a bug that the chaos suite must find, or that a cluster must survive.
 
+use std::hint::black_box;
 use std::time::Duration;
 
 /// A place in the code where a fault can be injected.
@@ -66,6 +67,10 @@ pub enum Bug {
     DoubleReport,
     /// The reaper also removes what is in use, and does not wait before it does.
     ReapTheLiving,
+    /// The expansion of a delivery allocates without end.
+    ExhaustMemory,
+    /// The decision of a job recurses without end.
+    OverflowStack,
 }
 
 /// Switches on the bugs in the state machine. Call this before it applies anything.
@@ -77,6 +82,25 @@ pub fn plant() {
 /// The lease as the node counts it.
 pub fn lease(left: Duration) -> Duration {
     if is(Bug::LeaseTooLong) { left * 20 } else { left }
+}
+
+/// With [`Bug::ExhaustMemory`], allocates until the process ends.
+pub fn exhaust_memory() {
+    if is(Bug::ExhaustMemory) {
+        // If no limit ends the process, a test must fail without harm to its machine.
+        let blocks: Vec<_> = (0..128).map(|_| vec![1_u8; 16 << 20]).collect();
+        black_box(blocks);
+    }
+}
+
+/// With [`Bug::OverflowStack`], recurses until the process ends.
+pub fn overflow_stack() {
+    fn recurse(depth: u64) -> u64 {
+        if black_box(true) { black_box(recurse(depth + 1)) + 1 } else { depth }
+    }
+    if is(Bug::OverflowStack) {
+        black_box(recurse(0));
+    }
 }
 
 #[cfg(not(feature = "test-faults"))]
@@ -149,12 +173,14 @@ mod planted {
         ("cleaned", Point::Cleaned),
     ];
 
-    const BUGS: [(&str, Bug); 5] = [
+    const BUGS: [(&str, Bug); 7] = [
         ("no-fence-check", Bug::NoFenceCheck),
         ("lease-too-long", Bug::LeaseTooLong),
         ("adopt-by-name", Bug::AdoptByName),
         ("double-report", Bug::DoubleReport),
         ("reap-the-living", Bug::ReapTheLiving),
+        ("exhaust-memory", Bug::ExhaustMemory),
+        ("overflow-stack", Bug::OverflowStack),
     ];
 
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 //! Must not depend on requests or commands.
 
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -123,6 +123,16 @@ impl Server {
     /// # Errors
     /// [`Error`]. Everything started before the error stops when it is dropped.
     pub async fn start(config: &Config) -> Result<Self, Error> {
+        // Unlike the path of the binary, this leads to the running release even after an upgrade has replaced it.
+        Self::start_with(config, Path::new("/proc/self/exe")).await
+    }
+
+    /// Starts a node in a process that is not `troupe`. `program` is the `troupe` of this build, which the node
+    /// starts to read workflow files.
+    ///
+    /// # Errors
+    /// As [`Server::start`].
+    pub async fn start_with(config: &Config, program: &Path) -> Result<Self, Error> {
         let name: NodeName = config.node.name.parse()?;
         let files = links::Files {
             ca: config.cluster.ca.clone(),
@@ -202,11 +212,13 @@ impl Server {
             vault: vault.clone(),
             notify: notify.clone(),
         };
-        let (actors, storage) = Box::pin(tree::start(config, &store, context)).await?;
+        let (actors, storage) = Box::pin(tree::start(config, &store, context, program)).await?;
         let api = Api {
             store: store.clone(),
             http: config.http.clone(),
             hook_room: crate::api::hook_room(),
+            hook_readers: crate::api::hook_readers(),
+            body_room: crate::api::request::room(),
             queue: config.queue.clone(),
             storage,
             actors: actors.board().clone(),

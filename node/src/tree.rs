@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use actors::app::App;
 use actors::attempt::{self, Containers};
+use actors::isolation::Isolation;
 use actors::published::{Published, Rules};
 use actors::replica::SharedReplica;
 use actors::root::{self, Handle, Parts};
@@ -81,6 +82,7 @@ pub(crate) async fn start(
     config: &Config,
     store: &Store,
     context: NodeContext,
+    program: &Path,
 ) -> Result<(Handle, ClusterStorage), Error> {
     let NodeContext { node, name, cluster_addr, http_addr, dialer, actors, bulk, vault, notify } = context;
     let replica: SharedReplica = Arc::new(store.clone());
@@ -125,7 +127,7 @@ pub(crate) async fn start(
     let handle = root::start(Parts {
         replica: Arc::clone(&replica),
         work: Arc::new(work),
-        sources: Sources { mirrors, rules: published.rules },
+        sources: Sources::new(mirrors, published.rules, Isolation::in_children(program)),
         wire: Some(gateway::Wire { dialer: dialer.clone(), incoming: actors }),
         bulk: Some(bulk::child(Arc::new(storage.clone()), bulk, bulk::Options::default())),
         gateway: gateway::Options::new(node, name, boot),
@@ -133,6 +135,8 @@ pub(crate) async fn start(
             lease,
             retention: Duration::from_secs(config.queue.retention_hours * 3600),
             outbox: notify,
+            // Its own children, so that decisions do not wait for expansions.
+            isolation: Isolation::in_children(program),
             ..queue::Options::default()
         },
         runner: runner::Options {

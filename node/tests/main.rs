@@ -4,6 +4,7 @@
 
 mod api;
 mod artifacts;
+mod bad_deliveries;
 mod bad_ingress;
 mod bad_pushes;
 mod bad_sources;

@@ -75,6 +75,9 @@ async fn repositories_hooks_and_deliveries() {
             let delivery = answer.body["delivery"].as_str().unwrap();
             let state = call("GET", &format!("/v1/deliveries/{delivery}"), None).await;
             assert_eq!((state.status, &state.body["id"]), (200, &json!(delivery)));
+            let listed = call("GET", "/v1/deliveries?repo=team%2Fapp", None).await;
+            assert_eq!((listed.status, &listed.body["items"][0]["id"]), (200, &json!(delivery)));
+            assert_eq!(call("POST", &format!("/v1/deliveries/{delivery}/cancel"), None).await.status, 200);
         }
     }
     let secret = json!({ "value": "x" });

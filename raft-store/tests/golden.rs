@@ -66,7 +66,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of names above.
-const COMMANDS: usize = 68;
+const COMMANDS: usize = 69;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -359,6 +359,7 @@ fn commands_of_people() -> Result<Vec<Command>> {
             .into(),
         CloseSession { key: [1; 32] }.into(),
         RerunJobs { id: RunId(1), of: RunId(2), scope: RerunScope::Job(3), sender, key }.into(),
+        domain::CancelDelivery { delivery: DeliveryId(1), sender: "s".to_owned() }.into(),
         PutRule { name: "n".into(), rule }.into(),
         RemoveRule { name: "n".into() }.into(),
         ResealRule { was: sealed(), now: Sealed::default() }.into(),

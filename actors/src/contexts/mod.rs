@@ -84,7 +84,7 @@ pub fn of_job(
     let mut all = all.into_iter().map(value).collect::<Result<Vec<_>, String>>()?;
     all.push(("github".to_owned(), Value::Object(with_token(github(facts), secrets).into())));
     all.push(("runner".to_owned(), Value::Object(runner(facts).into())));
-    all.push(("needs".to_owned(), needs::context(state, job)));
+    all.push(("needs".to_owned(), needs::context(state, job)?));
     let of_job = match given {
         None => context_of(&secrets.all()),
         Some(given) => {
@@ -146,6 +146,8 @@ fn object_of(secrets: &Opened) -> Object {
 
 /// Maximum nesting of called workflows.
 const MAX_LEVELS: usize = 10;
+/// For the secrets that one caller passes, in bytes. More than a repository can have.
+const MAX_GIVEN: usize = 8 << 20;
 
 /// Evaluates the secrets that a caller passed to a called workflow, and adds them to `secrets`. `given` maps
 /// their names to expressions over the caller's contexts, and the empty name to those contexts. If the caller
@@ -175,8 +177,17 @@ fn given_secrets(
     for (name, value) in around.iter().filter(|(name, _)| matches!(&**name, "github" | "vars" | "secrets")) {
         contexts.insert(name, value.clone());
     }
+    let mut bytes = 0;
     for (name, text) in given.iter().filter(|(name, _)| !name.is_empty()) {
-        match workflow::secret(text.as_str().unwrap_or_default(), &contexts) {
+        let secret = workflow::secret(text.as_str().unwrap_or_default(), &contexts);
+        bytes += secret.as_ref().map_or_else(String::len, Value::size);
+        if bytes > MAX_GIVEN {
+            return Err(format!(
+                "secrets: those passed to the workflow take more than {} MiB",
+                MAX_GIVEN >> 20
+            ));
+        }
+        match secret {
             Ok(value) => secrets.insert(name, value),
             Err(why) => secrets.withhold(name, &why),
         }
@@ -251,6 +262,16 @@ mod tests {
         let inputs = Value::object([("e", Value::text("callee"))]);
         let around = [("secrets", context_of(&own.into())), ("inputs", inputs)];
         given_secrets(&given, &around.map(|(name, value)| (name.to_owned(), value)), (Object::default(), 0))
+    }
+
+    #[test]
+    fn passed_secrets_cannot_multiply_a_long_text() {
+        let mut given = json!({ "": { "inputs": { "e": "x".repeat(50_000) } } });
+        (0..200).for_each(|n| given[format!("S{n}")] = json!("${{ inputs.e }}"));
+        assert_eq!(
+            secrets(given),
+            Err("secrets: those passed to the workflow take more than 8 MiB".to_owned())
+        );
     }
 
     #[test]

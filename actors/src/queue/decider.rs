@@ -1,33 +1,50 @@
 //! Decides jobs that depend on how the jobs they need have ended. The verdict is a log entry: the next leader
 //! finds it committed, or decides again and gets the same result.
+//!
+//! The jobs of a repository are decided one after the other, and beside those of other repositories, so that
+//! slow expressions delay only their own repository.
 
-use domain::{ClusterState, Command, JobId, Reply, Undecided, Verdict, limits};
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use domain::{ClusterState, Command, JobId, Reply, RepoId, Verdict, limits};
 use ractor::ActorProcessingErr;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
-use workflow::Asked;
+use workflow::NoFiles;
 use workflow::contexts::Facts;
-use workflow::graph::Before;
 
 use super::Shared;
 use crate::contexts;
-use crate::contexts::needs;
-use crate::mint::Mint;
+use crate::contexts::needs::{self, Needs};
+use crate::isolation::{self, tasks::Decide};
 use crate::replica::ProposeError;
 use faults::Point;
 
-/// Maximum number of jobs decided in one round.
+/// Maximum number of a repository's jobs that are decided in one round.
 const BATCH: usize = 64;
+/// Maximum number of repositories whose jobs are being decided.
+const MAX_REPOS: usize = 16;
 
 pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut effects = shared.replica.effects();
     let mut tick = tokio::time::interval(shared.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut rounds, mut busy) = (JoinSet::new(), HashSet::new());
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             never = faults::near(Point::Decider) => match never {},
+            Some(ended) = rounds.join_next() => {
+                let (repo, is_done): (_, bool) = ended?;
+                busy.remove(&repo);
+                // What has failed is tried again at the next tick.
+                if !is_done {
+                    continue;
+                }
+            }
             effect = effects.recv() => match effect {
                 Ok((_, domain::Effect::WakeDecider)) | Err(RecvError::Lagged(_)) => {}
                 Ok(_) => continue,
@@ -35,60 +52,83 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             },
             _ = tick.tick() => {}
         }
-        let state = shared.replica.state();
-        let open: Vec<JobId> = state.undecided.iter().map(|(id, ())| *id).take(BATCH).collect();
-        for job in open {
-            let of = state.clone();
-            let verdict = tokio::task::spawn_blocking(move || decide(&of, job)).await;
-            // Fail the job: it would otherwise panic again and again without anybody noticing.
-            let verdict = verdict.unwrap_or_else(|_| Verdict::Fail {
-                reason: "failed to decide the job (see the leader's log)".to_owned(),
-            });
-            let mut proposed =
-                stop.run_until_cancelled(shared.replica.propose(Command::DecideJob { job, verdict })).await;
-            if let Some(Err(error @ ProposeError::TooLarge { .. })) = &proposed {
-                // It would always be too large, so report it where people see it.
-                let verdict = Verdict::Fail { reason: format!("the decided job is too large: {error}") };
-                let fail = Command::DecideJob { job, verdict };
-                proposed = stop.run_until_cancelled(shared.replica.propose(fail)).await;
-            }
-            match proposed {
-                None => return Ok(()),
-                Some(Ok(Reply::Refused(refusal))) => {
-                    tracing::debug!(%job, %refusal, "job was already decided")
+        for (repo, jobs) in batches(&shared.replica.state(), &busy) {
+            busy.insert(repo);
+            let shared = shared.clone();
+            rounds.spawn(async move {
+                let mut is_done = true;
+                for job in jobs {
+                    is_done &= decide(&shared, job).await;
                 }
-                Some(Ok(_)) => {}
-                Some(Err(error)) => tracing::debug!(%job, %error, "failed to decide a job; trying again"),
-            }
+                (repo, is_done)
+            });
         }
     }
 }
 
-fn decide(state: &ClusterState, id: JobId) -> Verdict {
-    verdict(state, id).unwrap_or_else(|reason| Verdict::Fail { reason })
+/// The oldest undecided jobs of the repositories that are not busy.
+fn batches(state: &ClusterState, busy: &HashSet<Option<RepoId>>) -> BTreeMap<Option<RepoId>, Vec<JobId>> {
+    let mut batches = BTreeMap::<_, Vec<_>>::new();
+    for (job, ()) in state.undecided.iter() {
+        let repo = state.runs.get(&job.run).and_then(|run| run.repo);
+        let has_room = batches.contains_key(&repo) || busy.len() + batches.len() < MAX_REPOS;
+        if has_room && !busy.contains(&repo) {
+            let batch = batches.entry(repo).or_default();
+            batch.extend((batch.len() < BATCH).then_some(*job));
+        }
+    }
+    batches
 }
 
-fn verdict(state: &ClusterState, id: JobId) -> Result<Verdict, String> {
+/// Returns whether the verdict was accepted.
+async fn decide(shared: &Shared, job: JobId) -> bool {
+    let verdict = match task(&shared.replica.state(), job) {
+        Ok(task) => shared.options.isolation.run(task, Arc::new(NoFiles)).await,
+        Err(reason) => Ok(Verdict::Fail { reason }),
+    };
+    let verdict = match verdict {
+        Ok(verdict) => verdict,
+        Err(error @ isolation::Error::Start(_)) => {
+            tracing::warn!(%job, %error, "failed to decide a job; trying again");
+            return false;
+        }
+        // Fail the job: it would otherwise crash again and again without anybody noticing.
+        Err(error) => Verdict::Fail { reason: format!("failed to decide the job: {error}") },
+    };
+    let mut proposed = shared.replica.propose(Command::DecideJob { job, verdict }).await;
+    if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
+        // It would always be too large, so report it where people see it.
+        let verdict = Verdict::Fail { reason: format!("the decided job is too large: {error}") };
+        proposed = shared.replica.propose(Command::DecideJob { job, verdict }).await;
+    }
+    match proposed {
+        Ok(Reply::Refused(refusal)) => tracing::debug!(%job, %refusal, "job was already decided"),
+        Ok(_) => return true,
+        Err(error) => tracing::debug!(%job, %error, "failed to decide a job; trying again"),
+    }
+    false
+}
+
+fn task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
     let unknown = || format!("job {id} is not in the state");
     let (job, run) = (state.jobs.get(&id).ok_or_else(unknown)?, state.runs.get(&id.run).ok_or_else(unknown)?);
     let bytes = state.specs.get(&id).ok_or_else(unknown)?;
-    let undecided: Undecided = codec::decode(&bytes.0, limits::MAX_SPEC_BYTES)
+    let undecided = codec::decode(&bytes.0, limits::MAX_SPEC_BYTES)
         .map_err(|error| format!("cannot read the specification of job {id}: {error}"))?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
     let facts = Facts {
         variables: needs::variables(state, run.repo),
         ..contexts::known(repo, id.run, run, state.first_runs.get(&id.run))
     };
-    let before = needs::before(state, id);
-    let jobs = before.iter().map(|(name, outcome)| (name.as_str(), *outcome)).collect();
-    let asked = Asked {
-        undecided: &undecided,
-        key: &job.key,
-        contexts: state.contexts.get(&id).map_or("", |text| text),
-        event: &run.event,
-        facts: &facts,
-        before: &Before { jobs, cancelled: run.cancel_requested },
-        needs: &needs::context(state, id),
-    };
-    Ok(workflow::decide(&asked, &Mint { release: state.release }).for_release(state.release))
+    Ok(Decide {
+        undecided,
+        key: job.key.to_string(),
+        contexts: state.contexts.get(&id).map(ToString::to_string).unwrap_or_default(),
+        event: Arc::clone(&run.event),
+        facts,
+        before: needs::before(state, id),
+        cancelled: run.cancel_requested,
+        needs: Needs::of_job(state, id),
+        release: state.release,
+    })
 }

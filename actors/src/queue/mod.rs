@@ -25,6 +25,7 @@ use std::time::Duration;
 use domain::{BootId, Holding, NodeId, NotRenewed};
 
 use crate::gateway::{Answer, Gateway, Outcome, Rejection};
+use crate::isolation::Isolation;
 use crate::replica::SharedReplica;
 use leases::Leases;
 pub use supervisor::child;
@@ -51,6 +52,8 @@ pub struct Options {
     pub missed_every: Duration,
     /// For commit statuses and notifications.
     pub outbox: notify::Settings,
+    /// Where jobs are decided.
+    pub isolation: Isolation,
 }
 
 impl Default for Options {
@@ -65,6 +68,7 @@ impl Default for Options {
             retention_every: Duration::from_secs(60),
             missed_every: Duration::from_secs(300),
             outbox: notify::Settings::default(),
+            isolation: Isolation::default(),
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! If something outside fails, such as a git server, the delivery is deferred with the reason. If it can
 //! never be expanded, it ends (see `ending`). An error in a workflow file becomes a failed run, which the
-//! workflow crate creates.
+//! workflow crate creates. The files are parsed only in a child process (see `isolation`).
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,15 +12,18 @@ use domain::{
     ClusterState, Command, Delivery, DeliveryId, DeliveryState, Event, EventKind, Fence, NewRun, Refusal,
     Release, Reply, RepoId, Timestamp, Triggers,
 };
-use workflow::Occasion;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use workflow::NoFiles;
 use workflow::contexts::Facts;
 
 use crate::clock;
 use crate::contexts::{needs, urls};
+use crate::isolation::Isolation;
+use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::mint::Mint;
 use crate::published::{self, Rules};
 use crate::replica::{ProposeError, SharedReplica};
-use sources::{Error, Mirrors, Source};
+use sources::{Error, MAX_WORKFLOWS_BYTES, Mirrors, Source};
 
 mod ending;
 mod files;
@@ -37,12 +40,34 @@ use pins::Pins;
 pub(crate) use retry::pause;
 use subject::Subject;
 
-/// Where workflow files are read from.
+/// Where workflow files are read from, and where they are parsed.
 #[derive(Debug, Clone)]
 pub struct Sources {
-    pub mirrors: Mirrors,
+    mirrors: Mirrors,
     /// Which actions of other repositories may be used.
-    pub rules: Arc<Rules>,
+    rules: Arc<Rules>,
+    isolation: Isolation,
+    /// Limits the workflow files of all deliveries that are being expanded: one permit for each byte.
+    room: Arc<Semaphore>,
+}
+
+impl Sources {
+    #[must_use]
+    pub fn new(mirrors: Mirrors, rules: Arc<Rules>, isolation: Isolation) -> Self {
+        Self { mirrors, rules, isolation, room: Arc::new(Semaphore::new(16 * MAX_WORKFLOWS_BYTES)) }
+    }
+
+    /// Reads the workflow files of a commit once there is room. They keep their room until the permit is dropped.
+    async fn workflows(
+        &self,
+        repo: RepoId,
+        commit: &str,
+    ) -> Result<(WorkflowFiles, Option<OwnedSemaphorePermit>), Error> {
+        let most = Arc::clone(&self.room).acquire_many_owned(MAX_WORKFLOWS_BYTES as u32).await;
+        let files = self.mirrors.read_workflows(repo, commit).await?;
+        let bytes = files.iter().map(|(_, bytes)| bytes.len()).sum();
+        Ok((files.into(), most.ok().and_then(|mut most| most.split(bytes))))
+    }
 }
 
 /// How many times the runs of a delivery are created, if other deliveries take their run numbers first.
@@ -57,7 +82,7 @@ struct Read {
 }
 
 enum Workflows {
-    Files(Arc<Files>),
+    Files(Box<Files>),
     /// The files cannot be used. This failed run says why.
     Bad(Box<NewRun>),
     /// No workflow runs, for this reason.
@@ -76,11 +101,11 @@ struct Made {
 
 /// Workflow files, and the data for their expansion.
 struct Files {
-    files: Vec<(String, Vec<u8>)>,
-    event: Event,
-    only: Arc<str>,
-    facts: Facts,
-    around: AtCommit,
+    /// Without the numbers of the runs.
+    task: Expand,
+    around: Arc<AtCommit>,
+    isolation: Isolation,
+    _room: Option<OwnedSemaphorePermit>,
 }
 
 /// The number that the next run of a repository gets.
@@ -92,7 +117,7 @@ impl Workflows {
     /// Creates the runs, with the run numbers that are next in this state.
     async fn runs(&self, state: &Arc<ClusterState>, repo: RepoId) -> Result<Made, Trouble> {
         let files = match self {
-            Self::Files(files) => Arc::clone(files),
+            Self::Files(files) => files,
             Self::Bad(run) => {
                 return Ok(Made { runs: vec![(**run).clone()], reason: String::new(), counts: false });
             }
@@ -100,32 +125,27 @@ impl Workflows {
                 return Ok(Made { runs: Vec::new(), reason: why.clone(), counts: false });
             }
         };
-        let state = Arc::clone(state);
-        let made = tokio::task::spawn_blocking(move || {
-            let runs = files.expand(&state, repo);
-            if let Some(trouble) = files.around.trouble() {
-                return Err(trouble);
-            }
-            let reason = if runs.is_empty() { "no workflow at its commit runs for this event" } else { "" };
-            // Files that never name `run_number` but reach it in another way get the number that is next now.
-            Ok(Made { runs, reason: reason.to_owned(), counts: files.around.says("run_number") })
-        });
-        made.await.map_err(broken)?
+        let runs = files.isolation.run(files.numbered(state, repo), Arc::clone(&files.around) as _).await?;
+        if let Some(trouble) = files.around.trouble() {
+            return Err(trouble);
+        }
+        let reason = if runs.is_empty() { "no workflow at its commit runs for this event" } else { "" };
+        // Files that never name `run_number` but reach it in another way get the number that is next now.
+        let around = Arc::clone(&files.around);
+        let counts = tokio::task::spawn_blocking(move || around.says("run_number")).await.unwrap_or(true);
+        Ok(Made { runs, reason: reason.to_owned(), counts })
     }
 }
 
 impl Files {
-    fn expand(&self, state: &ClusterState, repo: RepoId) -> Vec<NewRun> {
-        let is_counted = state.release >= Release::SECOND;
-        let counted = self.files.iter().filter(|_| is_counted);
-        let run_numbers =
+    /// The task with the run numbers that are next in this state.
+    fn numbered(&self, state: &ClusterState, repo: RepoId) -> Expand {
+        let mut task = Expand { release: state.release, ..self.task.clone() };
+        let counted = self.task.files.iter().filter(|_| state.release >= Release::SECOND);
+        task.facts.run_numbers =
             counted.map(|(path, _)| (path.clone(), state.next_of_workflow(repo, path))).collect();
-        let facts = Facts { run_number: next_number(state, repo), run_numbers, ..self.facts.clone() };
-        let changed = || self.around.changed(&self.event);
-        let (event, files) = (&self.event, &self.around);
-        let occasion = Occasion { event, only_path: &self.only, facts: &facts, files, changed: &changed };
-        let runs = workflow::expand(&self.files, &occasion, &mut Mint { release: state.release });
-        runs.into_iter().map(|run| run.for_release(state.release)).collect()
+        task.facts.run_number = next_number(state, repo);
+        task
     }
 }
 
@@ -164,7 +184,7 @@ pub(super) async fn expand(replica: &SharedReplica, sources: &Sources, id: Deliv
             }
             // Trying again would not help, so create a failed run.
             Err(error @ ProposeError::TooLarge { .. }) => {
-                let why = format!("its workflows create too much for one event: {error}");
+                let why = ending::too_much(error);
                 if let Some(said) = instead.map(|of| of(failed("workflows", &why)))
                     && let Err(error) = replica.propose(said).await
                 {
@@ -324,7 +344,7 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     if !is_own {
         event.commit.clone_from(&at);
     }
-    let files = match mirrors.read_workflows(delivery.repo, &at).await {
+    let (files, room) = match sources.workflows(delivery.repo, &at).await {
         // Trying again would not help, so create a failed run that the person who pushed can see.
         Err(Error::TooLarge { path, why }) => {
             let workflows = Workflows::Bad(failed(&path, &why).into());
@@ -333,7 +353,7 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         read => read?,
     };
     let triggers = match event.kind {
-        EventKind::Push => triggers(mirrors, delivery, (&event, &files), (&source, since)).await?,
+        EventKind::Push => triggers(sources, delivery, (&event, &files), (&source, since)).await?,
         _ => None,
     };
     if matches!(event.kind, EventKind::Push | EventKind::PullRequest)
@@ -344,9 +364,7 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     }
     let asked_for = files.iter().find(|(path, _)| workflow::is_at(path, &delivery.only_path));
     if let Some((_, bytes)) = asked_for.filter(|_| event.kind == EventKind::WorkflowDispatch).cloned() {
-        event = tokio::task::spawn_blocking(move || workflow::with_inputs(event, &bytes))
-            .await
-            .map_err(broken)?;
+        event = sources.isolation.run(FillInputs { event, workflow: bytes }, Arc::new(NoFiles)).await?;
     }
     let facts = Facts {
         repository: urls::repository(repo),
@@ -356,16 +374,12 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     };
     let shared = published::shared(state, mirrors, &event);
     let pins = Pins::new(mirrors.clone(), Arc::clone(&sources.rules), shared);
-    let around = AtCommit::new(mirrors.clone(), pins, (delivery.repo, at), files.clone());
-    let around = around.with_head(subject::head(&event, source));
-    let (only, of_event) = (Arc::clone(&delivery.only_path), event.clone());
-    let files = Arc::new(Files { files, event: of_event, only, facts, around });
-    Ok(Read { event, workflows: Workflows::Files(files), triggers })
-}
-
-/// Turns a panic while reading workflow files into an error, so that it is visible and not retried for ever.
-fn broken(_: tokio::task::JoinError) -> Trouble {
-    Trouble::Broken("reading its workflow files failed unexpectedly (see the node's log)".to_owned())
+    let around = AtCommit::new(mirrors.clone(), pins, (delivery.repo, at), Arc::clone(&files), event.clone());
+    let around = Arc::new(around.with_head(subject::head(&event, source)));
+    let only_path = Arc::clone(&delivery.only_path);
+    let task = Expand { files, event: event.clone(), only_path, facts, release: state.release };
+    let files = Files { task, around, isolation: sources.isolation.clone(), _room: room };
+    Ok(Read { event, workflows: Workflows::Files(files.into()), triggers })
 }
 
 /// The payload with its `ref`, if it has one, replaced by the full ref.
@@ -382,9 +396,9 @@ fn with_ref(payload: &str, git_ref: &str) -> String {
 /// The triggers of the default branch, if this push was to that branch. Reads the branch as it is now,
 /// because pushes are not expanded in order.
 async fn triggers(
-    mirrors: &Mirrors,
+    Sources { mirrors, isolation, .. }: &Sources,
     delivery: &Delivery,
-    (event, pushed): (&Event, &[(String, Vec<u8>)]),
+    (event, pushed): (&Event, &WorkflowFiles),
     (source, since): (&impl Fn(&str, &str) -> Source, Instant),
 ) -> Result<Option<Triggers>, Trouble> {
     let default = mirrors.default_branch(delivery.repo).await?;
@@ -397,13 +411,12 @@ async fn triggers(
         found => found?.commit,
     };
     let files = match head == event.commit {
-        true => pushed.to_vec(),
+        true => Arc::clone(pushed),
         false => match mirrors.read_workflows(delivery.repo, &head).await {
             // The push that caused this gets a failed run that says so. The earlier triggers stay.
             Err(Error::TooLarge { .. }) => return Ok(None),
-            read => read?,
+            read => read?.into(),
         },
     };
-    let read = tokio::task::spawn_blocking(move || workflow::triggers(&files, &default));
-    Ok(Some(read.await.map_err(broken)?))
+    Ok(Some(isolation.run(ReadTriggers { files, git_ref: default }, Arc::new(NoFiles)).await?))
 }

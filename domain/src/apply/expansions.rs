@@ -87,23 +87,33 @@ impl Applying<'_> {
                 self.create_run(&failed, origin);
             }
         }
-        let ids: Arc<[RunId]> = runs.iter().map(|run| run.id).collect();
-        let reason = clipped(reason);
-        self.state.deliveries.update(&id, |d| d.state = DeliveryState::Expanded { runs: ids, reason });
+        self.end_delivery(id, &delivery, runs.iter().map(|run| run.id).collect(), clipped(reason));
+        Ok(Reply::Done)
+    }
+
+    /// `reason` says why there are no runs.
+    pub(super) fn end_delivery(
+        &mut self,
+        id: DeliveryId,
+        delivery: &Delivery,
+        runs: Arc<[RunId]>,
+        reason: Arc<str>,
+    ) {
+        let has_runs = !runs.is_empty();
+        self.state.deliveries.update(&id, |d| d.state = DeliveryState::Expanded { runs, reason });
         self.state.pending_deliveries.remove(&id);
         // The next delivery of the same ref may have waited for this one.
         self.effects.push(Effect::WakeExpansion);
         // These deliveries have no keys, because no request from outside caused them. Nothing else would
         // remove them.
         let from_within = matches!(delivery.event.kind, EventKind::WorkflowRun | EventKind::Schedule);
-        if from_within && runs.is_empty() {
+        if from_within && !has_runs {
             self.state.deliveries.remove(&id);
         }
         // The delivery's keys may already be gone, for example after its git server was down for a long time.
         if self.state.now.millis_since(delivery.accepted_at) > limits::KEY_WINDOW_MILLIS {
             self.forget_without_runs(id);
         }
-        Ok(Reply::Done)
     }
 
     pub(super) fn defer_delivery(

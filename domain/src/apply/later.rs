@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::announcing::{AnnounceContents, AnnounceTraits};
 use super::artifacts::{DeleteArtifact, ExpireArtifacts, PutArtifact};
+use super::cancel_delivery::CancelDelivery;
 use super::copies::{AddCopies, DropCopies};
 use super::environment_secrets::{PutEnvironmentSecret, RemoveEnvironmentSecret};
 use super::finishing::{FinishAttempt, FreeSlot};
@@ -71,6 +72,7 @@ later! {
     OpenSession, CloseSession,
     RerunJobs, PutRule, RemoveRule, ResealRule, ReportNotification,
     PutPolicy, AnnounceTraits, AnnounceContents, Reserve, EndReservation,
+    CancelDelivery,
 }
 
 impl LaterCommand {

@@ -28,6 +28,12 @@ pub fn room() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(ROOM))
 }
 
+/// Limits the webhooks that are parsed at the same time. Each may take several times its size for a moment.
+#[must_use]
+pub fn readers() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(4))
+}
+
 struct Headers<'a>(&'a HeaderMap);
 
 impl forge::Headers for Headers<'_> {
@@ -56,7 +62,7 @@ pub(super) async fn receive(api: &Api, request: &mut Request) -> Answer {
         None => hex::encode(rand::random::<[u8; 32]>()),
     };
     let seconds = now().0 / 1000;
-    let (received, told) = read(std::mem::take(&mut request.headers), body, secret, seconds)
+    let (received, told) = read(api, std::mem::take(&mut request.headers), body, secret, seconds)
         .await?
         .inspect_err(|why| {
             tracing::debug!(repository = %name, known = known.is_some(), %why, "rejected a webhook");
@@ -97,12 +103,16 @@ pub(super) async fn receive(api: &Api, request: &mut Request) -> Answer {
 
 /// Checks and parses a webhook on a blocking thread, because bodies of many MiB take a while.
 async fn read(
+    api: &Api,
     headers: HeaderMap,
     body: Vec<u8>,
     secret: String,
     seconds: u64,
 ) -> Result<Result<(Received, Deliveries), Rejected>, Problem> {
+    let reader = Arc::clone(&api.hook_readers).acquire_owned().await;
     let read = tokio::task::spawn_blocking(move || {
+        // The thread keeps it, because it goes on when the client goes away.
+        let _reader = reader;
         let mut received = forge::receive(&Headers(&headers), &body, &secret, seconds)?;
         let told = received.deliveries();
         received.json = Vec::new();

@@ -7,6 +7,7 @@ mod artifacts;
 pub(crate) mod auth;
 mod backup;
 mod caches;
+mod deliveries;
 mod dispatches;
 pub mod dto;
 mod environments;
@@ -34,7 +35,7 @@ mod storage;
 mod tokens;
 mod variables;
 
-pub use hooks::room as hook_room;
+pub use hooks::{readers as hook_readers, room as hook_room};
 pub use problem::{Code, Problem};
 pub use routes::Api;
 pub(crate) use routes::route;

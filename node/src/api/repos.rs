@@ -1,11 +1,11 @@
-//! Repositories and deliveries.
+//! Repositories.
 
-use domain::{Command, DeliveryId, Labels, Reply, RepoId, RepoName};
+use domain::{Command, Labels, Reply, RepoId, RepoName};
 use warp::http::StatusCode;
 
 use super::auth::Caller;
 use super::dto::names::check_labels;
-use super::dto::{DeliveryView, PutRepo, RepoPut, RepoRemoved, RepoView, WorkflowView};
+use super::dto::{PutRepo, RepoPut, RepoRemoved, RepoView, WorkflowView};
 use super::page::{Page, Wanted};
 use super::problem::Problem;
 use super::request::{self, Request};
@@ -98,13 +98,6 @@ pub(super) async fn remove(api: &Api, caller: &Caller, request: &Request) -> Ans
         Reply::Done => json(StatusCode::OK, &RepoRemoved { removed: name.to_string() }),
         other => Err(unexpected(other)),
     }
-}
-
-pub(super) fn delivery(api: &Api, request: &Request) -> Answer {
-    let key: DeliveryId = request.id("delivery")?;
-    let state = api.store.state();
-    let found = state.deliveries.get(&key).ok_or_else(|| Problem::not_found("delivery", &key))?;
-    json(StatusCode::OK, &DeliveryView::of(key, found))
 }
 
 pub(super) fn repo_id(api: &Api, name: &RepoName) -> Result<RepoId, Problem> {

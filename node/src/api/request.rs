@@ -15,6 +15,19 @@ use warp::http::{HeaderMap, Method, header};
 use super::openapi::Captured;
 use super::problem::{Code, Problem};
 
+/// Limits the memory used by the bodies of all requests except webhooks, in bytes.
+const ROOM: usize = 256 << 20;
+/// Limits of a JSON body. A parsed value takes up to a hundred times its text. Everything that the cluster stores
+/// has fewer.
+const MAX_VALUES: usize = 65_536;
+const MAX_OBJECTS: usize = 22_000;
+
+/// Limits the memory used by the bodies of all requests except webhooks.
+#[must_use]
+pub fn room() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(ROOM))
+}
+
 /// The bytes of a body as they arrive.
 pub type Body = Pin<Box<dyn Stream<Item = Result<Bytes, warp::Error>> + Send + Sync>>;
 
@@ -36,6 +49,9 @@ pub struct Request {
     pub query: Vec<(String, String)>,
     pub headers: HeaderMap,
     body: Body,
+    /// Where the body takes its room from, and the room that it has until the request is answered.
+    room: Option<Arc<Semaphore>>,
+    held: Option<OwnedSemaphorePermit>,
 }
 
 impl Request {
@@ -58,15 +74,36 @@ impl Request {
             })
             .collect::<Result<_, _>>()?;
         let query = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        Ok(Self { method, segments, captured: Captured::default(), query, headers, body })
+        Ok(Self {
+            method,
+            segments,
+            captured: Captured::default(),
+            query,
+            headers,
+            body,
+            room: None,
+            held: None,
+        })
+    }
+
+    /// Makes [`Request::bytes`] take one permit from `room` for each byte.
+    #[must_use]
+    pub fn within(self, room: &Arc<Semaphore>) -> Self {
+        Self { room: Some(Arc::clone(room)), ..self }
     }
 
     /// Reads the whole body.
     ///
     /// # Errors
-    /// 415 if it is compressed, 413 above `limit` bytes, 408 after `timeout`, 400 if it ends early.
+    /// 415 if it is compressed, 413 above `limit` bytes, 408 after `timeout`, 400 if it ends early, 503
+    /// if there is no room.
     pub async fn bytes(&mut self, limit: u64, timeout: Duration) -> Result<Vec<u8>, Problem> {
-        self.bytes_as_they_come(limit, timeout, |_| Ok(())).await
+        let Some(room) = self.room.clone() else {
+            return self.bytes_as_they_come(limit, timeout, |_| Ok(())).await;
+        };
+        let (whole, held) = self.bytes_within(limit, timeout, &room).await?;
+        self.held = held;
+        Ok(whole)
     }
 
     /// Reads the whole body, taking one permit from `room` for each byte. They limit the memory of all bodies
@@ -205,7 +242,28 @@ pub(super) fn choose(field: &str, text: &str, choices: &[&'static str]) -> Resul
 /// # Errors
 /// `Invalid`, with the position and what was expected.
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    check_values(body)?;
     serde_json::from_slice(body).map_err(|error| Problem::invalid("body", error))
+}
+
+/// Counts the values of a body before it is parsed.
+fn check_values(json: &[u8]) -> Result<(), Problem> {
+    let (mut values, mut objects, mut in_text) = (0, 0, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => in_text = !in_text,
+            b'\\' => _ = bytes.next(),
+            b'{' if !in_text => objects += 1,
+            b'[' | b',' if !in_text => values += 1,
+            _ => {}
+        }
+    }
+    if objects > MAX_OBJECTS || values + objects > MAX_VALUES {
+        let limits = format!("the limits are {MAX_VALUES} values and {MAX_OBJECTS} objects");
+        return Err(Problem::invalid("body", format!("too many values, {limits}")));
+    }
+    Ok(())
 }
 
 fn decode(part: &str) -> Option<String> {
@@ -230,7 +288,30 @@ mod tests {
             query: Vec::new(),
             headers,
             body,
+            room: None,
+            held: None,
         }
+    }
+
+    #[test]
+    fn body_with_too_many_values_is_refused_unparsed() {
+        let parse =
+            |text: String| json::<serde_json::Value>(text.as_bytes()).map(drop).map_err(|why| why.code);
+        assert_eq!(parse(format!("[{}0]", "0,".repeat(MAX_VALUES - 1))), Ok(()));
+        assert_eq!(parse(format!("[{}0]", "0,".repeat(MAX_VALUES))), Err(Code::Invalid));
+        assert_eq!(parse(format!("[{}0]", r#"{"a":0},"#.repeat(MAX_OBJECTS + 1))), Err(Code::Invalid));
+        // A text is one value, whatever it contains.
+        assert_eq!(parse(format!(r#"["\\", "{}"]"#, r#"\",{["#.repeat(MAX_VALUES))), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn body_keeps_its_room_until_its_request_is_dropped() {
+        let (room, patience) = (Arc::new(Semaphore::new(4)), Duration::from_secs(60));
+        let (mut first, mut second) = (sent(&[b"abc"]).within(&room), sent(&[b"de"]).within(&room));
+        assert!(first.bytes(8, patience).await.is_ok());
+        assert_eq!(second.bytes(8, patience).await.map_err(|why| why.code), Err(Code::Unavailable));
+        drop(first);
+        assert_eq!(room.available_permits(), 4);
     }
 
     #[tokio::test]

@@ -33,6 +33,10 @@ pub struct Api {
     pub http: config::Http,
     /// Limits the memory used by webhook bodies being read: one permit for each byte.
     pub hook_room: Arc<Semaphore>,
+    /// Limits the webhooks that are parsed at the same time.
+    pub hook_readers: Arc<Semaphore>,
+    /// Limits the memory used by the bodies of all other requests: one permit for each byte.
+    pub body_room: Arc<Semaphore>,
     /// Limits of the queue.
     pub queue: config::Queue,
     /// Logs, artifacts and caches.

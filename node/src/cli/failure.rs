@@ -86,6 +86,8 @@ pub enum Failure {
         "`troupe top` needs a terminal and prints no JSON; use `troupe nodes`, `troupe runs` or `troupe events`"
     )]
     NoTerminal,
+    #[error("the id follows the command, as in `troupe delivery cancel ID`")]
+    IdAndCommand,
     #[error("cannot use {} as certificate authority: {why} (--ca-cert, TROUPE_CA_CERT)", path.display())]
     CaCert { path: PathBuf, why: String },
     #[error("attempt {attempt} has no artifact {path:?}")]
@@ -173,6 +175,7 @@ impl Failure {
             | Self::NoSearch { .. }
             | Self::Head(_)
             | Self::NoTerminal
+            | Self::IdAndCommand
             | Self::CaCert { .. }
             | Self::Disk { .. }
             | Self::OpenFiles { .. }

@@ -10,6 +10,7 @@ mod caches;
 mod client;
 mod cluster;
 mod colour;
+mod deliveries;
 mod dispatches;
 mod drain;
 mod environments;
@@ -227,11 +228,8 @@ enum Remote {
         #[arg(long, value_name = "JSON", default_value = "{}", value_parser = dispatches::object)]
         payload: serde_json::Map<String, serde_json::Value>,
     },
-    /// Show the state of a delivery and the runs that came of it.
-    Delivery {
-        /// Id of the delivery.
-        id: domain::DeliveryId,
-    },
+    /// List, show or cancel deliveries: the pushes, dispatches and events that become runs.
+    Delivery(deliveries::Args),
     /// Manage API tokens.
     #[command(subcommand)]
     Token(tokens::Command),
@@ -251,6 +249,9 @@ const WIND_UP: std::time::Duration = std::time::Duration::from_secs(1);
 /// Parses this process's arguments and runs the command.
 #[must_use]
 pub fn main() -> ExitCode {
+    if std::env::args_os().skip(1).eq([actors::isolation::CHILD_ARGUMENT]) {
+        return expander();
+    }
     let cli = parse();
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
@@ -270,6 +271,17 @@ pub fn main() -> ExitCode {
                 table::say(&format!("{failure}\n{}", hints::after(&failure).unwrap_or_default()));
             }
             ExitCode::from(failure.exit_code())
+        }
+    }
+}
+
+/// Runs as the child process in which a node reads workflow files.
+fn expander() -> ExitCode {
+    match actors::isolation::serve() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("troupe: cannot read workflow files for a node: {error}");
+            ExitCode::from(6)
         }
     }
 }
@@ -346,7 +358,7 @@ async fn remote(client: &Client, command: Remote, json: bool) -> Result<u8, Fail
         Remote::Event { repo, event_type, payload } => {
             dispatches::event(client, &repo, (event_type, payload), json).await
         }
-        Remote::Delivery { id } => repos::delivery(client, id, json).await,
+        Remote::Delivery(args) => deliveries::run(client, args, json).await,
         Remote::Token(command) => tokens::run(client, command, json).await,
         Remote::Status => nodes::status(client, json).await,
         Remote::Cluster(command) => cluster::run(client, command, json).await,

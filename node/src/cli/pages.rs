@@ -15,8 +15,14 @@ const PAGE: u32 = 500;
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct Limit {
     /// Show at most this many entries.
-    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = Limit::default().limit, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
+}
+
+impl Default for Limit {
+    fn default() -> Self {
+        Self { limit: 50 }
+    }
 }
 
 /// Fetches the first entries that pass the filters, as `{"items": [...], "next": cursor or null}`.

@@ -1,18 +1,18 @@
-//! `troupe repo` and `troupe delivery`.
+//! `troupe repo`.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use domain::{DeliveryId, RepoName};
+use domain::RepoName;
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::client::escaped;
 use super::failure::REFUSED;
 use super::pages::{self, Limit, Show};
 use super::secrets::value_in;
 use super::{Client, Failure, removing, table};
-use crate::api::dto::{DeliveryView, PutRepo, PutStatuses, RepoPut, RepoView};
+use crate::api::dto::{PutRepo, PutStatuses, RepoPut, RepoView};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -155,22 +155,4 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 /// for another path.
 pub(super) fn at(name: &RepoName) -> String {
     format!("/v1/repos/{}", escaped(name.as_str()))
-}
-
-pub async fn delivery(client: &Client, id: DeliveryId, json: bool) -> Result<u8, Failure> {
-    let answer: Value = client.get(&format!("/v1/deliveries/{id}")).await?;
-    if json {
-        table::pretty(&answer)?;
-        return Ok(0);
-    }
-    let delivery: DeliveryView = client.take(answer)?;
-    table::fields(&[
-        ("delivery", delivery.id),
-        ("state", delivery.state),
-        ("age", table::age(Some(delivery.accepted_at))),
-        ("tries", delivery.tries.to_string()),
-        ("reason", delivery.reason),
-        ("runs", delivery.runs.join("\n")),
-    ])?;
-    Ok(0)
 }

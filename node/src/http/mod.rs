@@ -59,7 +59,7 @@ impl Routes {
 
 async fn answer(api: Arc<Api>, request: Result<Request, Problem>) -> Response {
     let begun = Instant::now();
-    let mut response = match request {
+    let mut response = match request.map(|request| request.within(&api.body_room)) {
         Ok(request) if web::serves(&request) => web::answer(api.clone(), request).boxed().await,
         Ok(request) => api::route(&api, request).await.unwrap_or_else(Problem::into_response),
         Err(problem) => problem.into_response(),

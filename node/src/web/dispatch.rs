@@ -103,7 +103,7 @@ pub(super) async fn send(visit: &Visit, repo: &RepoName, form: &Form) -> Answer 
 pub(super) async fn delivery(visit: &Visit, id: DeliveryId) -> Answer {
     let state = visit.state_with(|state| state.deliveries.contains(&id)).await?;
     let delivery = state.deliveries.get(&id).ok_or_else(|| Problem::not_found("delivery", &id))?;
-    let view = DeliveryView::of(id, delivery);
+    let view = DeliveryView::of(&state, id, delivery);
     if let Some(run) = view.runs.first() {
         return Ok(reply::redirect(&format!("/runs/{run}")));
     }

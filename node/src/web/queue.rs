@@ -88,7 +88,7 @@ fn deliveries(visit: &Visit, state: &ClusterState) -> Markup {
                 td { @if let Some(repo) = state.repos.get(&delivery.repo) { a.name href={ "/repos/" (repo.name) } { (repo.name) } } }
                 td { (delivery.event.kind.as_str()) " " (short_ref(&delivery.event.git_ref)) }
                 td { (visit.time(delivery.accepted_at.0)) }
-                td { (DeliveryView::of(id, delivery).reason) }
+                td { (DeliveryView::of(state, id, delivery).reason) }
             }
         }
     };

@@ -87,7 +87,7 @@ impl Alone {
         config.cluster.listen = "127.0.0.1:0".to_owned();
         (config.cluster.ca, config.cluster.cert, config.cluster.key) = (files.ca, files.cert, files.key);
         change(&mut config);
-        let server = Server::start(&config).await.unwrap();
+        let server = Server::start_with(&config, env!("CARGO_BIN_EXE_troupe").as_ref()).await.unwrap();
         // The server may close an idle connection just when the next request is sent, so do not keep any.
         let http = reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap();
         Self { http, server, token: String::new(), dir }

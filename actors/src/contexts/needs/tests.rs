@@ -112,7 +112,7 @@ impl Cluster {
 
     /// The value at a path in a job's `needs`.
     fn seen(&self, key: &str, path: &[&str]) -> String {
-        workflow::contexts::of(&context(&self.state, self.job(key)), path)
+        workflow::contexts::of(&context(&self.state, self.job(key)).expect("small outputs"), path)
     }
 }
 
@@ -139,4 +139,17 @@ fn matrix_of_called_workflows_has_outputs_of_the_last_success() {
     cluster.finish("c (3)/say", Outcome::Failed, &[("it", "three")]);
     assert_eq!(cluster.seen("after", &["c", "result"]), "failure");
     assert_eq!(cluster.seen("after", &["c", "outputs", "said"]), "one");
+}
+
+#[test]
+fn outputs_of_called_workflows_cannot_multiply_a_long_text() {
+    let contexts = format!(r#"{{"inputs": {{"a": "{}"}}}}"#, "x".repeat(60_000));
+    let needs = |count: usize| {
+        let expressions = (0..count).map(|n| (format!("o{n}"), "${{ inputs.a }}".to_owned())).collect();
+        let outputs = Outputs::Call { expressions, contexts: contexts.clone(), jobs: Vec::new() };
+        let needs = Needs(vec![Needed { name: "c".to_owned(), result: None, outputs }]);
+        needs.evaluate(&Event::of(EventKind::Push), &Facts::default()).map(drop)
+    };
+    assert_eq!(needs(250), Ok(()));
+    assert_eq!(needs(300), Err("needs: the outputs of called workflows take more than 16 MiB".to_owned()));
 }

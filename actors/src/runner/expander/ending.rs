@@ -7,6 +7,7 @@ use domain::{Delivery, Event, EventKind, NewRun, Timestamp};
 use workflow::contexts;
 
 use super::failed;
+use crate::isolation;
 use sources::Error;
 
 /// Failed tries after which a commit counts as missing. They take about two minutes, because a forge's git
@@ -15,7 +16,7 @@ const TRIES_OF_A_COMMIT: u16 = 8;
 /// Minimum wait in milliseconds before a commit counts as missing. Later pushes to the ref trigger extra
 /// tries, but the forge's replicas do not catch up faster.
 const LEAST_WAIT_FOR_A_COMMIT: u64 = 100_000;
-/// Tries for a delivery that names a ref and no commit, and after a panic while reading workflow files.
+/// Tries for a delivery that names a ref and no commit, and for one that crashes its expander.
 const TRIES: u16 = 3;
 /// How long to wait for a git server, in milliseconds (7 days).
 const LONGEST_WAIT: u64 = 7 * 24 * 3600 * 1000;
@@ -29,7 +30,7 @@ pub(super) enum Trouble {
     Outside(String),
     /// The repository has no such commit or ref.
     Missing(String),
-    /// Reading the workflow files panicked on this node.
+    /// Reading the workflow files crashed on this node.
     Broken(String),
     /// Trying again cannot help.
     Never(String),
@@ -52,6 +53,21 @@ impl From<Error> for Trouble {
             | Error::LargeFiles { .. } => Self::Outside(why),
         }
     }
+}
+
+impl From<isolation::Error> for Trouble {
+    fn from(error: isolation::Error) -> Self {
+        match error {
+            isolation::Error::Start(_) => Self::Outside(error.to_string()),
+            isolation::Error::Crashed(_) => Self::Broken(error.to_string()),
+            isolation::Error::TooLarge(_) => Self::Never(too_much(error)),
+        }
+    }
+}
+
+/// The reason for runs that the cluster cannot store together.
+pub(super) fn too_much(size: impl std::fmt::Display) -> String {
+    format!("its workflows create too much for one event: {size}")
 }
 
 /// What to do with the delivery.
@@ -103,7 +119,8 @@ pub(super) fn of(trouble: Trouble, delivery: &Delivery, now: Timestamp) -> Endin
         }
         Trouble::Missing(why) if !is_awaited(event.kind) => return Ending::Nothing(why),
         Trouble::Outside(why) => format!("gave up after 7 days: {why}"),
-        Trouble::Missing(why) | Trouble::Broken(why) | Trouble::Never(why) => why,
+        Trouble::Broken(why) => format!("gave up after {} tries: {why}", delivery.tries),
+        Trouble::Missing(why) | Trouble::Never(why) => why,
     };
     let path = if delivery.only_path.is_empty() { "workflows" } else { &*delivery.only_path };
     Ending::Failed(failed(path, &why).into())
@@ -198,7 +215,7 @@ mod tests {
             |tries| of(Trouble::Broken("b".to_owned()), &delivery(push.clone(), tries), Timestamp(1));
         assert_eq!(
             (said(broken(2)), said(broken(3))),
-            ("waits: b".to_owned(), "failed: workflows: b".to_owned())
+            ("waits: b".to_owned(), "failed: workflows: gave up after 3 tries: b".to_owned())
         );
         let never = of(Trouble::Never("bad".to_owned()), &delivery(push.clone(), 1), Timestamp(1));
         assert_eq!(said(never), "failed: workflows: bad");

@@ -11,6 +11,7 @@ use workflow::{Remote, directory_of};
 
 use super::ending::Trouble;
 use super::pins::Pins;
+use crate::isolation::tasks::{Repository, WorkflowFiles};
 use sources::{Mirrors, Source};
 
 pub(super) struct AtCommit {
@@ -20,7 +21,8 @@ pub(super) struct AtCommit {
     repo: RepoId,
     commit: String,
     /// The workflow files, which were read before.
-    known: Vec<(String, Vec<u8>)>,
+    known: WorkflowFiles,
+    event: Event,
     /// Other files that were read. They are cached because the runs may be created more than once.
     read: Mutex<HashMap<String, Option<Vec<u8>>>>,
     changed: OnceLock<Option<Vec<String>>>,
@@ -35,10 +37,22 @@ impl AtCommit {
         mirrors: Mirrors,
         pins: Pins,
         (repo, commit): (RepoId, String),
-        known: Vec<(String, Vec<u8>)>,
+        known: WorkflowFiles,
+        event: Event,
     ) -> Self {
         let (read, changed) = (Mutex::default(), OnceLock::new());
-        Self { mirrors, pins, repo, commit, known, read, changed, head: None, runtime: Handle::current() }
+        Self {
+            mirrors,
+            pins,
+            repo,
+            commit,
+            known,
+            event,
+            read,
+            changed,
+            head: None,
+            runtime: Handle::current(),
+        }
     }
 
     pub(super) fn with_head(self, head: Option<Source>) -> Self {
@@ -48,11 +62,6 @@ impl AtCommit {
     /// Why an action could not be looked up now.
     pub(super) fn trouble(&self) -> Option<Trouble> {
         self.pins.trouble()
-    }
-
-    /// The paths that an event changed. None if git cannot tell; path filters then match. Blocking.
-    pub(super) fn changed(&self, event: &Event) -> Option<Vec<String>> {
-        self.changed.get_or_init(|| self.ask_what_changed(event)).clone()
     }
 
     /// Whether any file that was read contains this word, in any case.
@@ -82,6 +91,13 @@ impl AtCommit {
                 |error| tracing::warn!(%error, "cannot list an event's changed paths: ignoring path filters"),
             )
             .ok()
+    }
+}
+
+impl Repository for AtCommit {
+    /// None if git cannot tell; path filters then match.
+    fn changed(&self) -> Option<Vec<String>> {
+        self.changed.get_or_init(|| self.ask_what_changed(&self.event)).clone()
     }
 }
 

@@ -40,8 +40,8 @@ pub use notifications::{NotifyOn, PutRule, RulePut, RuleRemoved, RuleTested, Rul
 pub use policy::{GroupPolicy, PolicyPut, PoolPolicy, PoolStrategy, QueueLimits, QueuePolicy, RepoPolicy};
 pub use queue::{QueueView, ScopeView, TurnView};
 pub use repos::{
-    Accepted, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutSecret, PutStatuses, RepoPut, RepoRemoved,
-    RepoView, STATUS_FORGES, SecretNames, SecretPut, SecretRemoved, StatusesView,
+    Accepted, DeliveryCancelled, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutSecret, PutStatuses, RepoPut,
+    RepoRemoved, RepoView, STATUS_FORGES, SecretNames, SecretPut, SecretRemoved, StatusesView,
 };
 pub use requirements::RequirementsView;
 pub use runs::{

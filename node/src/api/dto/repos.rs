@@ -1,11 +1,11 @@
 //! Repositories, secrets and deliveries as the API shows them. No answer contains a secret or a credential.
 
-use domain::{CloneAs, Delivery, DeliveryId, DeliveryState, Repo};
+use domain::{CloneAs, ClusterState, Delivery, DeliveryId, DeliveryState, Repo};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sources::CloneUrl;
 
-use super::names::{DELIVERY_STATES, MAX_LABEL_BYTES, MAX_LABELS, REPO_NAME, ULID};
+use super::names::{DELIVERY_STATES, EVENTS, MAX_LABEL_BYTES, MAX_LABELS, REPO_NAME, ULID};
 
 /// Limit for the value of a secret, in bytes.
 pub const MAX_SECRET_BYTES: usize = 48 * 1024;
@@ -247,6 +247,16 @@ pub struct DeliveryView {
     /// ID of the delivery.
     #[schemars(extend("pattern" = ULID))]
     pub id: String,
+    /// Name of the repository; null if it was removed.
+    #[serde(default)]
+    pub repo: Option<String>,
+    /// Kind of the event.
+    #[serde(default)]
+    #[schemars(extend("enum" = EVENTS))]
+    pub event: String,
+    /// Ref that the event names; empty if it concerns the default branch.
+    #[serde(default)]
+    pub git_ref: String,
     /// State: `pending`, `expanding` or `expanded`.
     #[schemars(extend("enum" = DELIVERY_STATES))]
     pub state: String,
@@ -261,9 +271,17 @@ pub struct DeliveryView {
     pub accepted_at: u64,
 }
 
+/// Answer to the cancellation of a delivery.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DeliveryCancelled {
+    /// ID of the delivery.
+    #[schemars(extend("pattern" = ULID))]
+    pub cancelled: String,
+}
+
 impl DeliveryView {
     #[must_use]
-    pub fn of(id: DeliveryId, delivery: &Delivery) -> Self {
+    pub fn of(state: &ClusterState, id: DeliveryId, delivery: &Delivery) -> Self {
         let (reason, runs) = match &delivery.state {
             DeliveryState::Pending { reason, .. } => (reason.to_string(), Vec::new()),
             DeliveryState::Expanding { .. } => Default::default(),
@@ -273,6 +291,9 @@ impl DeliveryView {
         };
         Self {
             id: id.to_string(),
+            repo: state.repos.get(&delivery.repo).map(|repo| repo.name.to_string()),
+            event: delivery.event.kind.as_str().to_owned(),
+            git_ref: delivery.event.git_ref.clone(),
             state: delivery.state.as_str().to_owned(),
             reason,
             tries: delivery.tries,

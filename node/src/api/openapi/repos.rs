@@ -4,13 +4,15 @@ use domain::Right;
 use schemars::json_schema;
 
 use super::operation::{Access, Media, Open, Operation, Parameter, Success, Values, of};
-use super::parameters::{IDEMPOTENCY_KEY, LIMIT, REPO_CURSOR};
+use super::parameters::{IDEMPOTENCY_KEY, LIMIT, REPO_CURSOR, RUN_CURSOR};
+use crate::api::dto::names::REPO_NAME;
 use crate::api::dto::{
-    Accepted, DeliveryView, Dispatch, PutRepo, RepoPut, RepoRemoved, RepoView, RepositoryEvent, WorkflowView,
+    Accepted, DeliveryCancelled, DeliveryView, Dispatch, PutRepo, RepoPut, RepoRemoved, RepoView,
+    RepositoryEvent, WorkflowView,
 };
 use crate::api::page::Page;
 use crate::api::problem::Code;
-use crate::api::{dispatches, repos};
+use crate::api::{deliveries, dispatches, repos};
 
 const TAG: &str = "repositories";
 pub(super) const WORKFLOWS: &str = "/v1/repos/{repo}/workflows";
@@ -190,8 +192,51 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ])
         .fails(&[Code::Unauthorized, Code::Forbidden, Code::QueueFull]),
     Operation::get(
+        "/v1/deliveries",
+        Access::Token(Right::Read, |api, _, request| Box::pin(async move { deliveries::list(api, request).await })),
+    )
+    .named(TAG, "listDeliveries", "List deliveries, newest first")
+    .query(&[
+        Parameter {
+            name: "repo",
+            about: "Only deliveries of this repository.",
+            values: Values::Text { pattern: REPO_NAME, example: "team/app" },
+        },
+        Parameter {
+            name: "waiting",
+            about: "True for only the deliveries that are not expanded yet.",
+            values: Values::Flag,
+        },
+        LIMIT,
+        RUN_CURSOR,
+    ])
+    .answers(&[Success {
+        status: 200,
+        about: "One page of deliveries.",
+        media: &[Media::Json(of::<Page<DeliveryView>>())],
+        headers: &[],
+    }]),
+    Operation::post(
+        "/v1/deliveries/{delivery}/cancel",
+        Access::Token(Right::Submit, |api, caller, request| {
+            Box::pin(async move { deliveries::cancel(api, caller, request).await })
+        }),
+    )
+    .named(TAG, "cancelDelivery", "Cancel a delivery that is not expanded yet")
+    .details(
+        "The delivery becomes `expanded` without runs, and its `reason` says who cancelled it. A delivery that \
+             has already ended without runs stays as it is. One that has runs is a conflict: cancel the runs instead.",
+    )
+    .answers(&[Success {
+        status: 200,
+        about: "The delivery starts no runs.",
+        media: &[Media::Json(of::<DeliveryCancelled>())],
+        headers: &[],
+    }])
+    .fails(&[Code::NotFound, Code::Conflict]),
+    Operation::get(
         "/v1/deliveries/{delivery}",
-        Access::Token(Right::Read, |api, _, request| Box::pin(async move { repos::delivery(api, request) })),
+        Access::Token(Right::Read, |api, _, request| Box::pin(async move { deliveries::get(api, request) })),
     )
     .named(TAG, "getDelivery", "Get the state of a delivery and the runs it led to")
     .answers(&[Success {
