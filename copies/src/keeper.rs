@@ -167,7 +167,7 @@ impl ClusterStorage {
         let Err(error) = mended else {
             return tracing::warn!(blob = name, at, "replaced a damaged or missing copy");
         };
-        tracing::error!(blob = name, at, %error, "cannot replace a damaged or missing copy");
+        tracing::error!(blob = name, at, %error, "cannot replace a damaged or missing copy; `troupe cluster forget-lost` lists what has no other");
         // The bucket stays listed: a wrong setting on this node also makes its objects look missing.
         if place != Place::Bucket
             && let Err(error) = self

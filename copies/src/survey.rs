@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{Blob, ClusterState, Digest, NodeId, Place, Replicas};
+use domain::{Blob, ClusterState, Copies, Digest, NodeId, Place, Replicas};
 
 use crate::ClusterStorage;
 
@@ -51,10 +51,10 @@ impl ClusterStorage {
     #[must_use]
     pub fn health(&self, state: &ClusterState) -> Health {
         let (replicas, mut health) = (Replicas::new(state, self.parts.replicas), Health::default());
-        for (blob, places) in blobs(state) {
+        for (_, Copies { size, places, .. }) in state.copies.iter().filter(|(_, copies)| !*copies.forgotten) {
             let is_available = places.iter().any(|place| state.is_live(*place));
             health.blobs += 1;
-            health.bytes += blob.size;
+            health.bytes += size;
             health.unavailable += u64::from(!is_available);
             health.under_replicated += u64::from(is_available && self.lacks_copies(&replicas, places));
         }

@@ -47,10 +47,10 @@ pub use action::{ActionSource, Hook, PinnedAction, Program, Runtime};
 pub use added::{Added, FIRST_FORMAT, FORMAT, in_version, write_format};
 pub use apply::{
     AddCopies, AnnounceContents, AnnounceKeys, AnnounceTraits, CancelDelivery, CloseSession, DeleteArtifact,
-    DropCopies, EndReservation, ExpireArtifacts, FinishAttempt, FreeSlot, Hold, LaterCommand, OpenSession,
-    PutArtifact, PutEnvironmentSecret, PutPolicy, PutRule, RaiseRelease, RemoveEnvironmentSecret, RemoveRule,
-    ReportNotification, RerunJobs, RerunScope, Reseal, ResealRule, Reserve, SealLogs, SendResult, Session,
-    is_same_source,
+    DropCopies, EndReservation, ExpireArtifacts, FinishAttempt, ForgetLostOutput, FreeSlot, Hold,
+    LaterCommand, LostOutput, OpenSession, PutArtifact, PutEnvironmentSecret, PutPolicy, PutRule,
+    RaiseRelease, RemoveEnvironmentSecret, RemoveRule, ReportNotification, RerunJobs, RerunScope, Reseal,
+    ResealRule, Reserve, SealLogs, SendResult, Session, is_same_source,
 };
 pub use authority::{Asker, Authority, Denial};
 pub use cache::{CacheEntry, CacheId};

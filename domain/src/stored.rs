@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Artifact, AttemptId, CacheEntry, LogIndex, NodeId, Timestamp};
+use crate::{Added, Artifact, AttemptId, CacheEntry, LogIndex, NodeId, Timestamp};
 
 /// A SHA-256.
 pub type Digest = [u8; 32];
@@ -36,6 +36,8 @@ pub struct Copies {
     pub places: Arc<[Place]>,
     /// How many logs, artifacts and caches refer to the blob.
     pub uses: u32,
+    /// All copies are gone, and a person has accepted that.
+    pub forgotten: Added<3, bool>,
 }
 
 /// The log of an ended attempt, compressed and indexed.

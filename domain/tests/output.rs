@@ -158,3 +158,28 @@ fn reused_artifact_counts_once_and_outlives_its_first_run() {
     cluster.done(Command::ForgetRuns { runs: vec![RunId(3)] });
     assert!(cluster.state.copies.is_empty() && cluster.state.artifact_bytes.is_empty());
 }
+
+#[test]
+fn only_output_without_any_copy_is_forgotten() {
+    let mut cluster = running(&["a", "b"]);
+    cluster.state.release = domain::Release::THIRD;
+    let (lost, attempt) = (upload(&cluster, job(1, 0), "lost", 1), AttemptId { job: job(1, 0), number: 1 });
+    cluster.done(lost);
+    cluster.done(upload(&cluster, job(1, 0), "kept", 2));
+    cluster.finish(job(1, 0), Outcome::Succeeded);
+    let log = SealedLog { blob: blob(3), frame_bytes: 3 };
+    cluster.done(SealLogs { node: NODE, logs: vec![(attempt, Some(log))] });
+    cluster.done(DropCopies { node: NODE, digests: vec![[1; 32], [3; 32]], keep: None });
+    // A lost node may come back with its copies.
+    cluster.done(Command::LoseNode { node: NODE, boot: BootId(1) });
+    let artifacts = [(attempt, "lost".to_owned())].into();
+    assert_eq!(cluster.state.lost_output(), domain::LostOutput { logs: vec![attempt], artifacts, caches: 0 });
+    cluster.done(domain::ForgetLostOutput);
+    assert_eq!(cluster.state.lost_output(), domain::LostOutput::default());
+    assert_eq!(Vec::from_iter(cluster.state.artifacts_of(attempt).map(|(name, _)| name)), ["kept"]);
+    // A copy that turns up after all counts again.
+    let is_forgotten = |cluster: &Cluster| cluster.state.copies.get(&[3; 32]).map(|copies| *copies.forgotten);
+    assert_eq!(is_forgotten(&cluster), Some(true));
+    cluster.done(AddCopies { copies: vec![([3; 32], Place::Node(NodeId(2)))] });
+    assert_eq!(is_forgotten(&cluster), Some(false));
+}

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,9 +15,12 @@ use domain::{AttemptId, ClusterState, JobId, Place};
 use futures::StreamExt;
 use raft_store::backup::{Backup, Contents, Writer};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 use storage::blobs::{Blobs, ByteStream, Source};
 use storage::logs::LogStore;
 use tokio::runtime::Handle;
+
+use crate::surviving::Surviving;
 
 const LOGS: &str = "logs/";
 const SEALED: &str = ".sealed";
@@ -182,9 +185,31 @@ impl<W: Write> Packing<'_, W> {
     }
 }
 
-/// Writes the logs, artifacts and caches of a backup to a data directory. Returns the digests of the complete
-/// files. Blocking.
-pub(crate) fn unpack(backup: &Backup, data_dir: &Path) -> io::Result<BTreeSet<[u8; 32]>> {
+/// The logs and the complete blobs in a backup. Blocking.
+pub(crate) fn surviving(backup: &Backup) -> io::Result<Surviving> {
+    let (mut found, mut piece) = (Surviving::default(), vec![0; PIECE]);
+    for part in &backup.contents().parts {
+        if let Some(attempt) = part.name.strip_prefix(LOGS).and_then(attempt) {
+            found.logs.insert(attempt);
+        } else if let Some(digest) = digest_of(backup.state(), &part.name) {
+            let (mut bytes, mut sum) = (backup.bytes(part), Sha256::new());
+            while let count @ 1.. = bytes.read(&mut piece)? {
+                sum.update(&piece[..count]);
+            }
+            // The backup has only part of a file whose node became unreachable.
+            found.blobs.extend((sum.finalize()[..] == digest).then_some(digest));
+        }
+    }
+    Ok(found)
+}
+
+/// Adds the logs and the `complete` blobs of a backup to those in a data directory. Returns the digests of all
+/// undamaged blobs there. Blocking.
+pub(crate) fn unpack(
+    backup: &Backup,
+    complete: &BTreeSet<[u8; 32]>,
+    data_dir: &Path,
+) -> io::Result<BTreeSet<[u8; 32]>> {
     let logs = LogStore::new(data_dir.join("attempts"), 0);
     let blobs = Blobs::new(data_dir.join("blobs"));
     let mut files = BTreeSet::new();
@@ -192,15 +217,18 @@ pub(crate) fn unpack(backup: &Backup, data_dir: &Path) -> io::Result<BTreeSet<[u
         if let Some(attempt) = part.name.strip_prefix(LOGS).and_then(attempt) {
             let directory = logs.attempt_dir(attempt);
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-            io::copy(&mut backup.bytes(part), &mut File::create(directory.join("log"))?)?;
-        } else if let Some(digest) = digest_of(backup.state(), &part.name) {
-            let found = blobs.put(backup.bytes(part))?.digest;
-            if found == digest {
-                files.insert(digest);
-            } else if !files.contains(&found) {
-                // The backup has only part of this file, because its node became unreachable.
-                fs::remove_file(blobs.path(&found))?;
+            // The log may have grown on this disk after the backup.
+            let path = directory.join("log");
+            if !fs::metadata(&path).is_ok_and(|here| here.len() >= part.size) {
+                io::copy(&mut backup.bytes(part), &mut File::create(path)?)?;
             }
+        } else if digest_of(backup.state(), &part.name).is_some_and(|digest| complete.contains(&digest)) {
+            files.insert(blobs.put(backup.bytes(part))?.digest);
+        }
+    }
+    for blob in backup.state().used_blobs() {
+        if !files.contains(&blob.digest) && blobs.has(blob)? {
+            files.insert(blob.digest);
         }
     }
     // Sync once for all files: there may be very many logs.

@@ -9,6 +9,7 @@ pub mod config;
 mod http;
 mod open_files;
 pub mod server;
+mod surviving;
 pub mod telemetry;
 pub mod tree;
 mod web;

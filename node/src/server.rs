@@ -87,8 +87,9 @@ pub enum Error {
     /// This node was removed from its cluster.
     #[error(
         "this node ({name}, id {node}) was removed from its cluster, and its id is never \
-         used again; to let this machine join again, run `troupe token create NAME --right join` in the cluster, \
-         then move {} and the certificate and key away here and run `troupe node --join TOKEN`",
+         used again; to let this machine join again, run `troupe cluster reseed --config FILE` here. Or run `troupe \
+         token create NAME --right join` in the cluster, then move {} and the certificate and key away here and run \
+         `troupe node --join TOKEN`",
         data_dir.display()
     )]
     Removed { node: domain::NodeId, name: String, data_dir: PathBuf },

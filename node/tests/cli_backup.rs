@@ -65,3 +65,27 @@ async fn a_truncated_backup_leaves_no_file() {
         assert_eq!(files(dir.path()), Vec::<String>::new());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_needs_no_cluster_and_refuses_any_change() {
+    let node = Alone::start().await;
+    let whole = take(&node, &["-", "--blobs"]).await.stdout;
+    node.stop().await;
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.backup");
+    let mut flipped = whole.clone();
+    flipped[whole.len() / 2] ^= 1;
+    for (bytes, code, words) in [
+        (&whole[..], 0, "is intact"),
+        (&flipped[..], 2, "troupe cluster backup FILE"),
+        (&whole[..whole.len() - 1], 2, "unexpected end of file"),
+        (b"", 2, "not a backup"),
+    ] {
+        fs::write(&path, bytes).unwrap();
+        let done =
+            troupe(&["http://127.0.0.1:1"], "", &["cluster", "backup", "--verify", path.to_str().unwrap()])
+                .await;
+        assert!(done.code == code && done.stderr.contains(words), "{}: {}", done.code, done.stderr);
+        assert_eq!(fs::read(&path).unwrap(), bytes);
+    }
+}

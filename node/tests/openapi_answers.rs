@@ -198,6 +198,7 @@ async fn nodes_cluster_and_tokens() {
     // The actors register the node shortly after the cluster has formed.
     let store = node.store();
     store.applied().wait_for(|_| !store.state().nodes.is_empty()).await.unwrap();
+    assert_eq!(call("GET", "/v1/storage/lost", None).await.body["items"], json!([]));
     let nodes = call("GET", "/v1/nodes", None).await.body;
     let id = nodes["items"][0]["id"].as_str().unwrap();
     for name in [id, "alone"] {

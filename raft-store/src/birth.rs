@@ -9,6 +9,7 @@ use std::io;
 use std::path::Path;
 
 use crate::disk::{Disk, whole};
+use crate::quarantine::REPAIR;
 
 const BEGINS: &str = "begins";
 const MEMBER: &str = "member";
@@ -16,7 +17,8 @@ const MEMBER: &str = "member";
 /// The nodes with which this one may form a new cluster. Empty when it has not seen a full set yet. Blocking.
 pub(crate) fn seen(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<u64>> {
     let Some(bytes) = read(disk, &data_dir.join(BEGINS))? else { return Ok(Vec::new()) };
-    let bad = |_| io::Error::new(io::ErrorKind::InvalidData, format!("invalid node id in {BEGINS}"));
+    let bad =
+        |_| io::Error::new(io::ErrorKind::InvalidData, format!("invalid node id in {BEGINS}. {REPAIR}"));
     String::from_utf8_lossy(&bytes).lines().map(|line| u64::from_str_radix(line, 16).map_err(bad)).collect()
 }
 

@@ -8,16 +8,14 @@ use rand::Rng;
 
 use crate::disk::{Disk, whole};
 use crate::planted::{self, Bug};
+use crate::quarantine::REPAIR;
 use crate::random::Random;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("data directory: {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    #[error(
-        "invalid node id in {}; restore it from a backup, or empty the directory to join as a new node",
-        path.display()
-    )]
+    #[error("invalid node id in {}. {REPAIR}", path.display())]
     Damaged { path: PathBuf },
 }
 

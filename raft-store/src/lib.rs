@@ -24,6 +24,7 @@ pub mod planted;
 #[cfg(not(feature = "planted-bugs"))]
 mod planted;
 mod proposer;
+mod quarantine;
 pub mod random;
 pub mod recovery;
 pub mod replica;
@@ -35,6 +36,7 @@ mod snapshot_due;
 mod space;
 mod state_machine;
 mod store;
+mod stored;
 pub mod transport;
 mod types;
 mod wire;
@@ -43,7 +45,7 @@ pub use asked::Bearer;
 pub use bootstrap::TOKEN_FILE;
 pub use changes::Changes;
 pub use client::{Client, ClientOptions, NodeStanding};
-pub use log::{LogSizes, LogStore};
+pub use log::{Doubt, LogSizes, LogStore};
 pub use members::{
     JoinError, Member, MembersError, Newcomer, NoTicket, Papers, Removed, Role, Ticket, Voting, mark_joined,
     marked_joined,

@@ -1,10 +1,13 @@
 //! Raft's network over links. Each client has its own connection, so that neither a snapshot nor a batch of
 //! entries delays a heartbeat.
 
+mod acknowledged;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -18,21 +21,38 @@ use tokio::time::Instant;
 
 use crate::connection::{CallError, Caller, Connection, unexpected};
 use crate::metrics::{HEARTBEAT_SECONDS, REPLICATE_SECONDS};
+use crate::quarantine::Quarantine;
 use crate::snapshot::SnapshotFile;
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{Request, Response};
+use acknowledged::Acknowledged;
 
 #[derive(Debug)]
 pub(crate) struct Network {
     caller: Caller,
+    quarantine: Quarantine,
+    losses: Arc<AtomicU64>,
+    peers: BTreeMap<u64, Arc<Peer>>,
+}
+
+/// What all clients for one node share.
+#[derive(Debug)]
+struct Peer {
+    address: NodeAddress,
     /// Openraft makes a new client for each vote and allows it two fifths of the election time. That may be too
     /// short to open a link, so all votes for one node use one connection.
-    votes: BTreeMap<u64, (NodeAddress, Arc<Mutex<Connection>>)>,
+    votes: Mutex<Connection>,
+    acknowledged: Acknowledged,
 }
 
 impl Network {
-    pub(crate) fn new(caller: Caller) -> Self {
-        Self { caller, votes: BTreeMap::new() }
+    pub(crate) fn new(caller: Caller, quarantine: Quarantine) -> Self {
+        Self { caller, quarantine, losses: Arc::default(), peers: BTreeMap::new() }
+    }
+
+    /// Counts how often a member turned out to lack entries that it had acknowledged to this node.
+    pub(crate) fn losses(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.losses)
     }
 }
 
@@ -41,19 +61,24 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, node: &NodeAddress) -> Client {
         let connection = || Connection::new(self.caller.clone(), target, node.clone());
-        let votes = match self.votes.get(&target) {
-            Some((address, votes)) if address == node => Arc::clone(votes),
-            _ => Arc::new(Mutex::new(connection())),
+        let peer = match self.peers.get(&target) {
+            Some(peer) if peer.address == *node => Arc::clone(peer),
+            _ => Arc::new(Peer {
+                address: node.clone(),
+                votes: Mutex::new(connection()),
+                acknowledged: Acknowledged::new(node.clone(), self.losses()),
+            }),
         };
-        self.votes.insert(target, (node.clone(), Arc::clone(&votes)));
-        Client { own: connection(), votes }
+        self.peers.insert(target, Arc::clone(&peer));
+        Client { own: connection(), peer, quarantine: self.quarantine.clone() }
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Client {
     own: Connection,
-    votes: Arc<Mutex<Connection>>,
+    peer: Arc<Peer>,
+    quarantine: Quarantine,
 }
 
 fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
@@ -74,10 +99,15 @@ macro_rules! expect {
 impl Client {
     async fn ask_for_vote(
         &self,
-        request: &Request,
+        rpc: VoteRequest<TypeConfig>,
+        kind: fn(VoteRequest<TypeConfig>) -> Request,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        expect!(self.votes.lock().await.call_and_keep_link(request, option.hard_ttl()).await, Response::Vote)
+        if !self.quarantine.may_elect(rpc.last_log_id) {
+            return Err(unreachable(&io::Error::other("this node lacks entries, so it asks for no votes")));
+        }
+        let mut votes = self.peer.votes.lock().await;
+        expect!(votes.call_and_keep_link(&kind(rpc), option.hard_ttl()).await, Response::Vote)
     }
 }
 
@@ -90,6 +120,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (since, idle) = (Instant::now(), rpc.entries.is_empty());
+        let sent = self.peer.acknowledged.sending(&rpc);
         let (request, interval) = (Request::Append(rpc), option.hard_ttl());
         let answered = if idle {
             self.own.call_and_keep_link(&request, interval).await
@@ -97,6 +128,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             self.own.send_entries(&request, interval).await
         };
         let answer = expect!(answered, Response::Append)?;
+        self.peer.acknowledged.answered(&sent, &answer);
         // Heartbeats carry no entries. They measure the network and the load of both nodes, but not the
         // disks.
         let name = if idle { HEARTBEAT_SECONDS } else { REPLICATE_SECONDS };
@@ -109,7 +141,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(&Request::Vote(rpc), option).await
+        self.ask_for_vote(rpc, Request::Vote, option).await
     }
 
     async fn pre_vote(
@@ -117,7 +149,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(&Request::PreVote(rpc), option).await
+        self.ask_for_vote(rpc, Request::PreVote, option).await
     }
 
     async fn transfer_leader(

@@ -7,12 +7,13 @@ use std::time::Duration;
 use domain::{NodeId, NodeName};
 use openraft::{Config, SnapshotPolicy};
 
-use crate::LogSizes;
 use crate::clock::SharedClock;
 use crate::disk::SharedDisk;
 use crate::members::Voting;
 use crate::planted::{self, Bug};
+use crate::quarantine::REPAIR;
 use crate::transport::{Listener, Transport};
+use crate::{Doubt, LogSizes};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
@@ -92,11 +93,24 @@ pub enum OpenError {
     /// The node had a log and a vote, but they are missing now.
     #[error(
         "{} belongs to a member of a cluster, but its log is missing: the node may not vote again under its \
-         old id. Restore the missing files, or `troupe cluster remove` the node, empty the directory and let \
-         it join as a new node (`troupe token create NAME --right join`, `troupe node --join TOKEN`)",
+         old id. {REPAIR}",
         path.display()
     )]
     Wiped { path: PathBuf },
+    /// The log has lost entries, and the node knows no other that could have them.
+    #[error(
+        "cannot start with {}: {doubt}, and this node knows no other member. If there are others, run `troupe \
+         cluster reseed --config FILE`. Otherwise run `troupe cluster recover --config FILE` to go on with what is \
+         left, or `troupe cluster restore BACKUP --config FILE --replace`",
+        path.display()
+    )]
+    Shortened { path: PathBuf, doubt: Doubt },
+    /// The log does not go back as far as the snapshot.
+    #[error(
+        "the state in {} is damaged: the entries up to {purged} are in neither the log nor the snapshot. {REPAIR}",
+        path.display()
+    )]
+    NoSnapshot { path: PathBuf, purged: u64 },
     #[error("invalid raft settings: {why}")]
     Settings { why: String },
     #[error("failed to start raft: {why}")]
@@ -125,6 +139,9 @@ pub(crate) fn config(timings: Timings, compaction: Compaction) -> Result<Config,
         // A restarted leader may lack entries that it sent out before syncing them here, and the other nodes
         // may have committed them. It must not continue in the same term. `tests/simulation` found this.
         enable_leader_restore: Some(planted::is(Bug::RestoreLeader)),
+        // Otherwise a member that has lost entries never gets them again from this leader. `quarantine` keeps it
+        // from voting without them.
+        allow_log_reversion: Some(true),
         ..Config::default()
     };
     config.validate().map_err(|e| OpenError::Settings { why: e.to_string() })

@@ -22,9 +22,10 @@ use rand::Rng;
 
 use crate::disk::{LocalDisk, SharedDisk};
 use crate::members::{mark_joined, marked_joined};
+use crate::quarantine::REPAIR;
 use crate::random::Random;
 use crate::types::{NodeAddress, TypeConfig};
-use crate::{LogSizes, LogStore, StateMachine, identity};
+use crate::{Doubt, LogSizes, LogStore, StateMachine, identity};
 
 /// The number of entries that are read and applied at once.
 const BATCH: u64 = 1000;
@@ -38,7 +39,7 @@ pub enum RecoverError {
     )]
     Nothing { path: PathBuf, why: &'static str },
     /// The directory already holds the data of a node.
-    #[error("{} is not empty: {found} is there; move it away, or choose another node.data_dir", path.display())]
+    #[error("{} is not empty: {found} is there; use --replace to set that node aside, or choose another node.data_dir", path.display())]
     NotEmpty {
         path: PathBuf,
         /// The first such file.
@@ -66,6 +67,8 @@ pub struct Found {
     pub runs: usize,
     /// The replicated time of the last entry.
     pub at: Timestamp,
+    /// Why the log may lack entries that this node has acknowledged.
+    pub doubt: Option<Doubt>,
 }
 
 /// The opened data of a stopped node.
@@ -110,7 +113,8 @@ impl Recovery {
                 .await
                 .map_err(failed("cannot read the log"))?;
             if entries.is_empty() {
-                let why = io::Error::new(io::ErrorKind::InvalidData, format!("entry {from} is missing"));
+                let why =
+                    io::Error::new(io::ErrorKind::InvalidData, format!("entry {from} is missing. {REPAIR}"));
                 return Err(failed("cannot read the log")(why));
             }
             let entries = stream::iter(entries.into_iter().map(|entry| Ok((entry, None))));
@@ -128,6 +132,7 @@ impl Recovery {
             members: members(&membership),
             runs: state.runs.len(),
             at: state.now,
+            doubt: log.doubt(),
         };
         Ok(Self { data_dir: data_dir.to_owned(), node, log, machine, last, found })
     }
@@ -140,6 +145,12 @@ impl Recovery {
     #[must_use]
     pub fn found(&self) -> &Found {
         &self.found
+    }
+
+    /// The state after the last entry.
+    #[must_use]
+    pub fn state(&self) -> Arc<ClusterState> {
+        Arc::clone(&self.machine.view().current().state)
     }
 
     /// Makes this node, under this name and address, the only member of a new cluster, and returns the
@@ -200,6 +211,7 @@ pub(crate) async fn go_on_alone(
     let written = machine.snapshots().write(&meta, state);
     written.map_err(|e| failed(data_dir, "cannot write the snapshot")(e.into()))?;
     log.purge(last).await.map_err(failed(data_dir, "cannot purge the log"))?;
+    log.clear_doubt().await.map_err(failed(data_dir, "cannot write the mark of the log"))?;
     let mut open = log.watch_open();
     drop((log, machine));
     // The log is closed when all senders are dropped. Only then may the node be started.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use domain::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{Raft, Snapshot};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
@@ -18,6 +19,7 @@ use crate::clock::SharedClock;
 use crate::disk::blocking;
 use crate::members::Members;
 use crate::proposer;
+use crate::quarantine::{self, Quarantine};
 use crate::snapshot::SnapshotFile;
 use crate::snapshot_dir::SnapshotDir;
 use crate::space::Space;
@@ -57,6 +59,7 @@ pub(crate) struct Server {
     pub members: Arc<Members>,
     /// Updated whenever a leader is heard.
     pub heard: watch::Sender<Instant>,
+    pub quarantine: Quarantine,
 }
 
 impl Server {
@@ -130,13 +133,24 @@ impl Server {
         let from = hello.from;
         let failed = |error: &dyn std::fmt::Display| Response::Failed(error.to_string());
         Ok(match request {
+            Request::Append(_) | Request::Snapshot { .. } | Request::TransferLeader(_)
+                if !self.quarantine.may_follow() =>
+            {
+                Response::Failed("this node is in quarantine".to_owned())
+            }
             // Refuse the entries. The leader treats this node as unreachable and sends them again later.
             Request::Append(rpc) if *self.space.borrow() == Space::Full && !rpc.entries.is_empty() => {
                 Response::Failed("the disk of this node is full".to_owned())
             }
             Request::Append(rpc) => {
                 self.heard.send_replace(Instant::now());
+                self.quarantine.note_committed(rpc.leader_commit);
                 self.raft.append_entries(rpc).await.map_or_else(|e| failed(&e), Response::Append)
+            }
+            Request::Vote(rpc) | Request::PreVote(rpc)
+                if quarantine::is_question(&rpc) || !self.quarantine.may_elect(rpc.last_log_id) =>
+            {
+                self.withhold_vote(&rpc).await
             }
             Request::Vote(rpc) => self.raft.vote(rpc).await.map_or_else(|e| failed(&e), Response::Vote),
             Request::PreVote(rpc) => {
@@ -184,6 +198,17 @@ impl Server {
                 Response::Probe(Probe { initialized, sees, ..self.me.clone() })
             }
         })
+    }
+
+    /// Answers with this node's vote and last entry, and changes neither.
+    async fn withhold_vote(&self, request: &VoteRequest<TypeConfig>) -> Response {
+        // Look first: a log that is read before the quarantine ends must not count as complete.
+        let is_unsound = self.quarantine.is_on() && quarantine::is_question(request);
+        match self.raft.pre_vote(quarantine::question()).await {
+            Ok(own) if is_unsound => Response::InQuarantine(own),
+            Ok(own) => Response::Vote(VoteResponse { vote_granted: false, ..own }),
+            Err(error) => Response::Failed(error.to_string()),
+        }
     }
 
     fn standing(&self) -> Standing {

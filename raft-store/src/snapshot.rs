@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use crate::disk::whole::Cursor;
 use crate::disk::{Disk, DiskFile};
+use crate::quarantine::REPAIR;
 use crate::types::TypeConfig;
 use domain::{Added, ClusterState};
 use openraft::alias::SnapshotMetaOf;
@@ -88,8 +89,7 @@ pub enum SnapshotError {
     #[error("snapshot {}: {action}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "snapshot {} is damaged: {why}; it was not used. Remove this node, empty its data directory and let \
-         it join again",
+        "snapshot {} is damaged: {why}; it was not used. {REPAIR}",
         path.display()
     )]
     Damaged { path: PathBuf, why: String },

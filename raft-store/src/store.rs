@@ -1,12 +1,13 @@
 //! The public interface: open a store, propose, read, watch, and shut down.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use domain::{ChangeId, ClusterState, Command, Effect, LogIndex, NodeId, Release, Reply};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Raft, RaftMetrics, ServerState};
+use openraft::{Config, Raft, RaftMetrics, ServerState};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,10 +22,11 @@ use crate::members::{self, Book, Joined, Members, Rules};
 use crate::network::Network;
 use crate::options::{OpenError, Options, Timings, config};
 use crate::proposer::{Proposals, Proposer, read_index};
+use crate::quarantine::{self, Quarantine};
 use crate::server::{Node, Receiver, Server};
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{Probe, Request, Response};
-use crate::{LogStore, Space, StateMachine, View, bootstrap, metrics, snapshot_due, space};
+use crate::{LogStore, Space, StateMachine, View, bootstrap, metrics, snapshot_due, space, stored};
 
 /// Pause between two requests for the index of a linearizable read while there is no leader.
 const READ_AGAIN: Duration = Duration::from_millis(50);
@@ -121,6 +123,8 @@ pub(crate) struct Inner {
     failed: watch::Receiver<Option<String>>,
     space: watch::Receiver<Space>,
     members: Arc<Members>,
+    quarantine: Quarantine,
+    losses: Arc<AtomicU64>,
 }
 
 impl Store {
@@ -135,7 +139,8 @@ impl Store {
         let sizes = options.log_sizes;
         let open_log = move |disk: SharedDisk, dir: &Path| LogStore::open(disk, dir, sizes);
         let log = open_at(&disk, "the log", options.data_dir.join("log"), open_log).await?;
-        let machine = open_at(&disk, "the state", state_dir, StateMachine::open).await?;
+        let mut machine = open_at(&disk, "the state", state_dir, StateMachine::open).await?;
+        stored::check(&options.data_dir, options.node, log.clone(), &mut machine).await?;
         // Make the new names in the directory survive a power failure. Without them, a node could vote twice
         // in one term.
         let sync = |disk: SharedDisk, dir: &Path| disk.sync_dir(dir);
@@ -161,12 +166,15 @@ impl Store {
             connect_timeout,
             guest: false,
         };
-        let network = Network::new(caller.clone());
-        let config = Arc::new(config(timings, options.compaction)?);
+        let quarantine = Quarantine::new(log.doubt());
+        let network = Network::new(caller.clone(), quarantine.clone());
+        let losses = network.losses();
+        let config =
+            Arc::new(Config { enable_elect: !quarantine.is_on(), ..config(timings, options.compaction)? });
         let (space_sender, space) = watch::channel(Space::default());
         let looks =
             space::watch(disk.clone(), options.data_dir.clone(), options.min_free, log.clone(), space_sender);
-        let raft = Raft::new(me, config, network, log, machine)
+        let raft = Raft::new(me, config, network, log.clone(), machine)
             .await
             .map_err(|e| OpenError::Raft { why: e.to_string() })?;
         if had_log && !raft.is_initialized().await.unwrap_or(true) {
@@ -210,6 +218,10 @@ impl Store {
         });
         tasks.spawn(until(shutdown.clone(), members::manage(Arc::clone(&members))));
         tasks.spawn(until(shutdown.clone(), members::watch_standing(Arc::clone(&members))));
+        if let Some(doubt) = log.doubt() {
+            let inquiry = quarantine::run(quarantine.clone(), doubt, Arc::clone(&members), log);
+            tasks.spawn(until(shutdown.clone(), inquiry));
+        }
         let server = Server {
             raft: raft.clone(),
             view: view.clone(),
@@ -223,6 +235,7 @@ impl Store {
             propose_timeout: timings.propose,
             members: Arc::clone(&members),
             heard: heard_sender,
+            quarantine: quarantine.clone(),
         };
         tasks.spawn(Arc::new(server).run(options.incoming, tasks.clone(), shutdown.clone()));
         let proposer = Proposer {
@@ -249,6 +262,8 @@ impl Store {
             failed,
             space,
             members,
+            quarantine,
+            losses,
         };
         let store = Self { inner: Arc::new(inner) };
         let begin = bootstrap::run(bootstrap::Plan {
@@ -390,6 +405,18 @@ impl Store {
             tracing::debug!(why, "linearizable read failed");
             ProposeError::Unavailable
         })
+    }
+
+    /// Set while this node's log may lack entries that it has acknowledged. Says why, and what to do.
+    #[must_use]
+    pub fn quarantine(&self) -> Option<String> {
+        self.inner.quarantine.explain()
+    }
+
+    /// How often this node, as the leader, has found that a member had lost acknowledged entries.
+    #[must_use]
+    pub fn shortened_logs(&self) -> u64 {
+        self.inner.losses.load(Ordering::Relaxed)
     }
 
     /// The free space on this node's disk.

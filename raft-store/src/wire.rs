@@ -93,6 +93,8 @@ pub(crate) enum Response {
     /// The number of bytes of the announced snapshot that the receiver already has. The sender continues from
     /// there.
     SnapshotFrom(u64),
+    /// The answer of a node in quarantine to the question of another one. Earlier releases never ask.
+    InQuarantine(#[serde(with = "crate::forms")] VoteResponse<TypeConfig>),
 }
 
 /// The result of one forwarded command.

@@ -66,7 +66,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of names above.
-const COMMANDS: usize = 69;
+const COMMANDS: usize = 70;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -398,6 +398,10 @@ fn commands_of_the_queue() -> Result<Vec<Command>> {
     ])
 }
 
+fn commands_of_repair() -> Vec<Command> {
+    vec![domain::ForgetLostOutput.into()]
+}
+
 fn reply_name(reply: &Reply) -> &'static str {
     match reply {
         Reply::Done => "Done",
@@ -484,8 +488,14 @@ fn check(file: &str, now: &BTreeMap<String, String>) -> Result {
 #[test]
 fn commands_are_encoded_as_ever() -> Result {
     let mut now = BTreeMap::new();
-    for command in
-        [commands()?, commands_of_output(), commands_of_people()?, commands_of_the_queue()?].concat()
+    for command in [
+        commands()?,
+        commands_of_output(),
+        commands_of_people()?,
+        commands_of_the_queue()?,
+        commands_of_repair(),
+    ]
+    .concat()
     {
         let name = command_name(&command);
         let entry = Entry::new(Timestamp(11), command);

@@ -85,7 +85,7 @@ pub enum Unopened {
          or store it again"
     )]
     UnknownKey,
-    #[error("damaged, or sealed for another purpose; store it again")]
+    #[error("damaged, or sealed for another purpose; store it again, a secret with `troupe secret set`")]
     Damaged,
 }
 

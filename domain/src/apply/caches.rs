@@ -34,7 +34,7 @@ impl Applying<'_> {
         Ok(Reply::Done)
     }
 
-    fn remove_cache(&mut self, id: &CacheId) {
+    pub(super) fn remove_cache(&mut self, id: &CacheId) {
         if let Some(entry) = self.state.caches.remove(id) {
             self.state.release_blob(entry.blob());
         }

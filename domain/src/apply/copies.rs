@@ -115,7 +115,8 @@ impl ClusterState {
             self.add_copy(&blob.digest, Place::Node(node));
         } else {
             let places = if self.removed.contains(&node) { [].into() } else { [Place::Node(node)].into() };
-            self.copies.insert(blob.digest, Copies { size: blob.size, places, uses: 1 });
+            self.copies
+                .insert(blob.digest, Copies { size: blob.size, places, uses: 1, forgotten: false.into() });
         }
     }
 
@@ -140,7 +141,7 @@ impl ClusterState {
         let known = self.places(digest);
         if !was_removed && let Err(at) = known.binary_search(&place) {
             let places = known[..at].iter().chain([&place]).chain(&known[at..]).copied().collect();
-            self.copies.update(digest, |copies| copies.places = places);
+            self.copies.update(digest, |copies| (copies.places, *copies.forgotten) = (places, false));
         }
     }
 

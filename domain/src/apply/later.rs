@@ -12,6 +12,7 @@ use super::environment_secrets::{PutEnvironmentSecret, RemoveEnvironmentSecret};
 use super::finishing::{FinishAttempt, FreeSlot};
 use super::keys::AnnounceKeys;
 use super::logs::SealLogs;
+use super::lost_output::ForgetLostOutput;
 use super::notifications::ReportNotification;
 use super::partial_reruns::RerunJobs;
 use super::policy::PutPolicy;
@@ -73,6 +74,7 @@ later! {
     RerunJobs, PutRule, RemoveRule, ResealRule, ReportNotification,
     PutPolicy, AnnounceTraits, AnnounceContents, Reserve, EndReservation,
     CancelDelivery,
+    ForgetLostOutput,
 }
 
 impl LaterCommand {

@@ -161,6 +161,9 @@ fn healthy() -> Response {
 
 /// The node is ready if it belongs to a cluster, knows a leader, and its actors are running.
 fn ready(api: &Api) -> Answer {
+    if let Some(why) = api.store.quarantine() {
+        return Err(Problem::new(Code::Unavailable, why));
+    }
     if api.store.live_leader().is_none() || api.store.state().cluster.is_none() {
         return Err(Problem::new(Code::Unavailable, "this node does not know a leader"));
     }

@@ -1,5 +1,5 @@
 //! `troupe cluster backup`: saves the state of a running cluster to a file, optionally with logs, artifacts
-//! and caches.
+//! and caches. With `--verify`, checks such a file offline.
 //!
 //! The backup is checked while it is written. The file gets its name only when it is complete.
 
@@ -9,21 +9,22 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures::TryStreamExt;
-use raft_store::backup::{BackupError, Contents};
+use raft_store::backup::{Backup, BackupError, Contents};
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use super::{Client, Failure, table};
-use crate::backup::Beside;
+use super::{Client, Failure, lost_output, table};
+use crate::api::dto::LostOutputView;
+use crate::backup::{Beside, surviving};
 
 /// Exit code when some logs or files are missing from the backup.
 const INCOMPLETE: u8 = 1;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// File to write; `-` is the standard output.
+    /// File to write or to verify; `-` writes to the standard output.
     file: PathBuf,
     /// Include the logs, artifacts and caches of all nodes.
     #[arg(long)]
@@ -31,11 +32,17 @@ pub struct Args {
     /// Overwrite an existing file.
     #[arg(long)]
     force: bool,
+    /// Write nothing; check every byte of the file, and say what it lacks. Needs no cluster.
+    #[arg(long, conflicts_with_all = ["blobs", "force"])]
+    verify: bool,
 }
 
 /// Returns the exit code. If this fails, an existing file stays as it was.
 pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
     let path = &args.file;
+    if args.verify {
+        return verify(path, json);
+    }
     let to_output = path.as_os_str() == "-";
     if !to_output {
         check_place(path, args.force)?;
@@ -65,12 +72,37 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     } else {
         table::fields(&fields(&contents, beside.as_ref()))?;
     }
+    Ok(say_missing(beside))
+}
+
+/// Reads the file as a restore would, and checks each blob against its digest.
+fn verify(path: &Path, json: bool) -> Result<u8, Failure> {
+    let failed = |source| Failure::Unverified { path: path.to_owned(), source };
+    let backup = Backup::open(path).map_err(failed)?;
+    let has = surviving(&backup).map_err(|error| failed(BackupError::Read(error)))?;
+    let lost = LostOutputView::new(&has.lost(backup.state()), usize::MAX);
+    let beside = Beside::of(backup.contents());
+    if json {
+        let mut all = view(path, backup.contents(), beside.as_ref());
+        all["lost"] = json!(lost);
+        table::pretty(&all)?;
+    } else {
+        let mut all = fields(backup.contents(), beside.as_ref());
+        all.push(("not in the backup", lost_output::summary(&lost).unwrap_or_default()));
+        table::fields(&all)?;
+        table::say(&format!("{} is intact, and this release can restore it", path.display()));
+    }
+    Ok(say_missing(beside))
+}
+
+/// Names the nodes whose files could not be fetched. Returns the exit code.
+fn say_missing(beside: Option<Beside>) -> u8 {
     let missing = beside.map(|beside| beside.missing).unwrap_or_default();
     for of in &missing {
         let (logs, files) = (of.logs, of.files);
         table::say(&format!("{logs} logs and {files} files of {} are missing: {}", of.node, of.why));
     }
-    Ok(if missing.is_empty() { 0 } else { INCOMPLETE })
+    if missing.is_empty() { 0 } else { INCOMPLETE }
 }
 
 /// Describes a backup as JSON.

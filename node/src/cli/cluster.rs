@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::client::escaped;
 use super::failure::REFUSED;
 use super::pages::Show;
-use super::{Client, Failure, backup, recover, removing, reseed, restore, storage, table};
+use super::{Client, Failure, backup, lost_output, recover, removing, reseed, restore, storage, table};
 use crate::api::dto::{Leads, MemberRemoved, MemberView};
 
 #[derive(Debug, Subcommand)]
@@ -38,22 +38,21 @@ pub enum Command {
     },
     /// Back up the state of the running cluster at one log entry, with everything acknowledged before it.
     Backup(backup::Args),
-    /// Create a new cluster from a backup, with this machine as its first node; its data directory must be
-    /// empty.
-    Restore {
-        /// Backup file.
-        file: PathBuf,
-        /// Configuration file of the node.
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
-    },
+    /// Create a new cluster from a backup, with this machine as its first node.
+    Restore(restore::Args),
     /// Create a new cluster from the data of one stopped node, after a majority was lost for good. Without
-    /// --yes, only show what that node has.
+    /// --yes, only show what that node has, and what would be lost.
     Recover {
         /// Configuration file of the node.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
         /// Create the new cluster.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Forget the logs, artifacts and caches of which no member has a copy. Without --yes, only list them.
+    ForgetLost {
+        /// Forget them; their runs stay.
         #[arg(long)]
         yes: bool,
     },
@@ -99,7 +98,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             client.print_result(&answer, &format!("{name} is the leader"), json)?;
         }
         Command::Backup(args) => return backup::run(client, &args, json).await,
-        Command::Restore { file, config } => return restore::run(&file, &config, json).await,
+        Command::Restore(args) => return restore::run(&args, json).await,
+        Command::ForgetLost { yes } => return lost_output::run(client, yes, json).await,
         Command::Reseed { config } => return reseed::run(client, &config, json).await,
         Command::Recover { config, yes } => return recover::run(&config, yes, json).await,
     }

@@ -122,6 +122,8 @@ pub enum Failure {
     Recover(#[from] RecoverError),
     #[error("cannot restore {}: {source}; nothing was written", path.display())]
     Backup { path: PathBuf, source: raft_store::backup::BackupError },
+    #[error("cannot verify {}: {source}", path.display())]
+    Unverified { path: PathBuf, source: raft_store::backup::BackupError },
     #[error("{addr} sent an incomplete or invalid backup: {why}; nothing was kept")]
     NoBackup { addr: String, why: String },
     #[error(transparent)]
@@ -170,6 +172,7 @@ impl Failure {
             | Self::Input { .. }
             | Self::Folder { .. }
             | Self::Backup { .. }
+            | Self::Unverified { .. }
             | Self::SeveralJobs { .. }
             | Self::Ambiguous { .. }
             | Self::NoSearch { .. }

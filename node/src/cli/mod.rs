@@ -1,7 +1,7 @@
 //! The command line, one file per family of commands. docs/cli.md lists the exit codes.
 //!
-//! Must not depend on the server's internals. Only `node`, `config`, `ca`, `workflow run`, `cluster recover`
-//! and `cluster restore` bypass the HTTP API.
+//! Must not depend on the server's internals. Only `node`, `config`, `ca`, `workflow run`, `cluster recover`,
+//! `cluster restore` and `cluster backup --verify` bypass the HTTP API.
 
 mod artifacts;
 mod backup;
@@ -27,6 +27,7 @@ mod lint;
 mod live;
 mod local;
 mod logs;
+mod lost_output;
 mod nodes;
 mod notify;
 mod pages;

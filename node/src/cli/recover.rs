@@ -7,9 +7,11 @@ use raft_store::NodeAddress;
 use raft_store::recovery::{Found, Recovery};
 use serde_json::json;
 
-use super::{Failure, join, table};
+use super::{Failure, join, lost_output, table};
+use crate::api::dto::LostOutputView;
 use crate::config::Config;
 use crate::server::{self, Error};
+use crate::surviving::Surviving;
 
 /// Exit code without --yes: nothing was changed.
 const NOT_DONE: u8 = 4;
@@ -23,8 +25,15 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     let _lock = server::lock(data)?;
     let recovery = Recovery::look(data).await?;
     let (node, found) = (recovery.node(), recovery.found().clone());
+    let (state, mut has) = (recovery.state(), Surviving::default());
+    has.add_disk(&state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
+    let lost = LostOutputView::new(&has.lost(&state), usize::MAX);
+    if let Some(doubt) = found.doubt {
+        table::say(&format!("{doubt}; prefer a node that has those entries"));
+    }
+    lost_output::advise(&lost);
     if !yes {
-        show(&found, node, None, json)?;
+        show(&found, node, None, &lost, json)?;
         table::say(
             "nothing was changed. Make sure that all other nodes are stopped for good and that none has a later last entry. \
              Then run this again with --yes: this node becomes the only member of a new cluster, with all its data",
@@ -33,17 +42,23 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     }
     let me = NodeAddress { name: config.node.name.clone(), cluster_addr: join::address(&config)? };
     let cluster = recovery.carry_out(me, crate::api::now()).await?;
-    show(&found, node, Some(cluster), json)?;
+    show(&found, node, Some(cluster), &lost, json)?;
     if !json {
         table::say(
-            "start this node; other machines join as new nodes, each with a token from \
-             `troupe token create NAME --right join`",
+            "start this node. On the other machines that still have their disks, run `troupe cluster reseed \
+             --config FILE`; new ones join with a token from `troupe token create NAME --right join`",
         );
     }
     Ok(0)
 }
 
-fn show(found: &Found, node: NodeId, made: Option<ClusterId>, json: bool) -> Result<(), Failure> {
+fn show(
+    found: &Found,
+    node: NodeId,
+    made: Option<ClusterId>,
+    lost: &LostOutputView,
+    json: bool,
+) -> Result<(), Failure> {
     let made = made.map(|made| made.to_string());
     if json {
         let member = |(id, address, votes): &(NodeId, NodeAddress, bool)| {
@@ -55,7 +70,7 @@ fn show(found: &Found, node: NodeId, made: Option<ClusterId>, json: bool) -> Res
         return table::pretty(&json!({
             "node": node.to_string(), "cluster": found.cluster.to_string(), "term": found.term,
             "last_log": found.last_log, "committed": found.committed, "runs": found.runs, "at": found.at.0,
-            "members": members, "new_cluster": made,
+            "members": members, "new_cluster": made, "lost": lost,
         }));
     }
     let last = format!("{} of term {}, {} ago", found.last_log, found.term, table::age(Some(found.at.0)));
@@ -71,5 +86,6 @@ fn show(found: &Found, node: NodeId, made: Option<ClusterId>, json: bool) -> Res
         let role = if *id == node { format!("{role}, this node") } else { role.to_owned() };
         vec![address.name.clone(), id.to_string(), role, address.cluster_addr.clone()]
     };
-    table::table(&["member", "id", "role", "address"], found.members.iter().map(row))
+    table::table(&["member", "id", "role", "address"], found.members.iter().map(row))?;
+    lost_output::list(lost)
 }

@@ -8,6 +8,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use raft_store::backup::NODE_FILES;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -16,9 +17,6 @@ use super::{Client, Failure, join};
 use crate::api::dto::{MemberView, NewToken, TokenMade, TokenRight};
 use crate::config::Config;
 use crate::server::{self, Error};
-
-/// The files of the data directory that belong to the old id. Workspaces, blobs and mirrors stay.
-const OLD_ID_FILES: [&str; 7] = ["log", "state", "node-id", "begins", "member", "joined", "join"];
 
 /// Replaces a stopped node by a new one of the same name. Fails if the node runs, the cluster refuses to
 /// remove it, or no node can sign the new certificate.
@@ -37,7 +35,7 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
         path: data.clone(),
         source: std::io::Error::other(format!("cannot use the join token from the cluster: {why}")),
     })?;
-    let aside = set_aside(&config)?;
+    let aside = set_aside(data, &[&config.cluster.cert, &config.cluster.key])?;
     drop(lock);
     join::join(&config, &ticket).await?;
     let words = format!(
@@ -56,16 +54,15 @@ async fn member(client: &Client, name: &str) -> Result<Option<String>, Failure> 
     Ok(members.into_iter().find(|member| member.name == name).map(|member| member.id))
 }
 
-/// Moves the files of the old id, with its certificate and key, into a new directory. Returns that directory.
-fn set_aside(config: &Config) -> Result<PathBuf, Error> {
-    let data = &config.node.data_dir;
-    let failed = |source| Error::DataDir { path: data.clone(), source };
+/// Moves the files of the old id, and `more`, into a new directory. Workspaces, blobs and mirrors stay. Returns
+/// that directory.
+pub(super) fn set_aside(data: &Path, more: &[&Path]) -> Result<PathBuf, Error> {
+    let failed = |source| Error::DataDir { path: data.to_owned(), source };
     let free = |number: &u32| !data.join(format!("damaged-{number}")).exists();
     let number = (1..).find(free).unwrap_or_default();
     let aside = data.join(format!("damaged-{number}"));
     fs::create_dir(&aside).map_err(failed)?;
-    let identity_files = [&config.cluster.cert, &config.cluster.key];
-    for from in OLD_ID_FILES.iter().map(|name| data.join(name)).chain(identity_files.into_iter().cloned()) {
+    for from in NODE_FILES.iter().map(|name| data.join(name)).chain(more.iter().map(PathBuf::from)) {
         let Some(name) = from.file_name() else { continue };
         match fs::rename(&from, aside.join(name)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}

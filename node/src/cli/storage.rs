@@ -30,7 +30,12 @@ pub(super) async fn of_node(client: &Client, node: &str) -> Result<NodeStorageVi
 
 /// Lists what only this node has. None if there is nothing.
 pub(super) fn only_there(node: &NodeStorageView) -> Option<String> {
-    let kinds = [(node.logs, "log"), (node.artifacts, "artifact"), (node.caches, "cache")];
+    counted_output(node.logs, node.artifacts, node.caches)
+}
+
+/// None if all are 0.
+pub(super) fn counted_output(logs: u64, artifacts: u64, caches: u64) -> Option<String> {
+    let kinds = [(logs, "log"), (artifacts, "artifact"), (caches, "cache")];
     let some = kinds.into_iter().filter(|(count, _)| *count > 0);
     some.map(|(count, noun)| counted(count, noun)).reduce(|list, next| format!("{list}, {next}"))
 }

@@ -14,7 +14,7 @@ use domain::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use file::{Part, Writer};
-pub use restore::{Backup, Restored};
+pub use restore::{Backup, NODE_FILES, Restored};
 pub use state::Taken;
 
 /// The part that describes the backup.
@@ -36,7 +36,7 @@ pub enum BackupError {
         /// The newest format that this build reads.
         known: u32,
     },
-    #[error("it is damaged: {why}")]
+    #[error("it is damaged: {why}; use another backup, or take a new one with `troupe cluster backup FILE`")]
     Damaged { why: String },
     /// The file is intact, but this release cannot read the state in it.
     #[error(

@@ -1,4 +1,4 @@
-//! Restores a backup: makes the first node of a new cluster in an empty data directory.
+//! Restores a backup: makes the first node of a new cluster in a data directory that has none.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -18,8 +18,7 @@ use crate::types::NodeAddress;
 use crate::{LogSizes, LogStore, StateMachine, birth, identity};
 
 /// Files in a data directory that only a node has that is a member, or is about to become one.
-const OF_A_NODE: [&str; 9] =
-    ["node-id", "member", "begins", "joined", "join", "log", "state", "attempts", "blobs"];
+pub const NODE_FILES: [&str; 7] = ["node-id", "member", "begins", "joined", "join", "log", "state"];
 
 /// A backup that was read to its end and checked.
 pub struct Backup {
@@ -76,6 +75,14 @@ impl Backup {
         Cursor::new(Arc::new(part))
     }
 
+    /// Checks that a data directory belongs to no node. It may have logs, artifacts and caches.
+    pub fn check_empty(data_dir: &Path) -> Result<(), RecoverError> {
+        match NODE_FILES.iter().find(|name| data_dir.join(name).exists()) {
+            Some(found) => Err(RecoverError::NotEmpty { path: data_dir.to_owned(), found }),
+            None => Ok(()),
+        }
+    }
+
     /// Prepares an empty data directory for a new node. The node does not start until [`Backup::restore`] has
     /// finished. Blocking.
     ///
@@ -83,9 +90,7 @@ impl Backup {
     /// [`RecoverError::NotEmpty`] when the directory already holds the data of a node; otherwise an error of
     /// the system.
     pub fn claim(data_dir: &Path) -> Result<NodeId, RecoverError> {
-        if let Some(found) = OF_A_NODE.iter().find(|name| data_dir.join(name).exists()) {
-            return Err(RecoverError::NotEmpty { path: data_dir.to_owned(), found });
-        }
+        Self::check_empty(data_dir)?;
         let node = identity::load_or_create(&LocalDisk, data_dir)?;
         birth::has_log(&LocalDisk, data_dir).map_err(recovery::failed(data_dir, "cannot write the mark"))?;
         Ok(node)
@@ -115,7 +120,9 @@ impl Backup {
         }
         for (digest, _) in before.copies.iter().filter(|(digest, _)| has(digest)) {
             // The bucket does not count any more: it belongs to the old cluster, which deletes there.
-            state.copies.update(digest, |copies| copies.places = [Place::Node(node)].into());
+            state.copies.update(digest, |copies| {
+                (copies.places, *copies.forgotten) = ([Place::Node(node)].into(), false)
+            });
         }
         // Drop unsent statuses and notifications: the old cluster may have sent newer ones since.
         let notices = std::mem::take(&mut state.outbox);

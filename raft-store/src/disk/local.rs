@@ -2,9 +2,10 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use super::{Disk, DiskFile, Job};
 
@@ -85,5 +86,13 @@ impl DiskFile for File {
 
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
+    }
+
+    /// The time of creation. Only where there is none, the inode number: those are used again, and not every file
+    /// system keeps them.
+    fn identity(&self) -> io::Result<u64> {
+        let metadata = self.metadata()?;
+        let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        Ok(created.filter(|at| !at.is_zero()).map_or(metadata.ino(), |at| at.as_nanos() as u64))
     }
 }

@@ -71,6 +71,12 @@ pub trait DiskFile: Debug + Send + Sync {
     /// # Errors
     /// After an error, it is unknown which of the data written before is durable. Never retry.
     fn sync(&self) -> io::Result<()>;
+
+    /// A number that stays with the file through writes, renames and restarts, and that a copy of it does not
+    /// have. It is 0 on disks whose files cannot be copied.
+    fn identity(&self) -> io::Result<u64> {
+        Ok(0)
+    }
 }
 
 /// Runs a blocking operation on the disk's threads and waits for its result.

@@ -18,6 +18,15 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 /// # Errors
 /// After an error, the file has either its old or its new content.
 pub(crate) fn write(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace(disk, path, |file| file.write_all_at(bytes, 0))
+}
+
+/// Like [`write`], but `fill` writes the new file.
+pub(crate) fn replace<T>(
+    disk: &dyn Disk,
+    path: &Path,
+    fill: impl FnOnce(&Arc<dyn DiskFile>) -> io::Result<T>,
+) -> io::Result<T> {
     let aside = path.with_extension("new");
     // Remove what an earlier crash left.
     match disk.remove(&aside) {
@@ -25,10 +34,11 @@ pub(crate) fn write(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()
         _ => {}
     }
     let file = disk.create(&aside)?;
-    file.write_all_at(bytes, 0)?;
+    let filled = fill(&file)?;
     file.sync()?;
     disk.rename(&aside, path)?;
-    disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
+    disk.sync_dir(path.parent().unwrap_or(Path::new(".")))?;
+    Ok(filled)
 }
 
 /// Creates a directory and its missing parents. Their names are durable when this returns.

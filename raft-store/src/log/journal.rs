@@ -11,9 +11,11 @@ use std::sync::Arc;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 
 use super::cache::Cache;
+use super::mark::{self, Doubt, MarkFile};
 use super::record::{Record, Standing, encode_entry};
 use super::{frame, recover};
 use crate::disk::{DiskFile, SharedDisk};
+use crate::quarantine::REPAIR;
 use crate::types::TypeConfig;
 
 #[derive(Debug, Clone)]
@@ -102,6 +104,7 @@ pub(super) struct Journal {
     unsynced: Vec<Arc<dyn DiskFile>>,
     /// Whether a file was created or renamed since the last sync began.
     new_name: bool,
+    mark: MarkFile,
     cache: Cache,
     /// Reused by the next append.
     buffer: Vec<u8>,
@@ -116,6 +119,7 @@ pub(super) struct Sync {
     files: Vec<Arc<dyn DiskFile>>,
     dir: Option<PathBuf>,
     up_to: u64,
+    mark: MarkFile,
 }
 
 impl Sync {
@@ -124,7 +128,14 @@ impl Sync {
         for file in &self.files {
             file.sync()?;
         }
-        self.dir.as_deref().map_or(Ok(()), |dir| self.disk.sync_dir(dir))
+        if let Some(dir) = &self.dir {
+            self.disk.sync_dir(dir)?;
+        }
+        match self.mark.write() {
+            // Some file systems need space to overwrite a file. A mark that is behind does no harm.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+            written => written,
+        }
     }
 }
 
@@ -163,6 +174,14 @@ impl Journal {
         cache_bytes: u64,
     ) -> io::Result<Self> {
         let recovered = recover::recover(&disk, dir)?;
+        let (end, standing) = (recovered.end, &recovered.contents.standing);
+        let doubt = mark::check(&*disk, dir, end, standing)?;
+        // A process that was killed, or whose sync failed, may have left unsynced writes in the system's
+        // cache. Nobody was told of them, but they are part of the log from now on, so sync them first.
+        // `tests/simulation` found this.
+        recovered.segments.iter().try_for_each(|segment| segment.file.sync())?;
+        disk.sync_dir(dir)?;
+        let mark = MarkFile::renew(&*disk, dir, end, standing, doubt)?;
         let mut journal = Self {
             disk,
             dir: dir.to_owned(),
@@ -175,21 +194,27 @@ impl Journal {
             shrunk: recovered.end,
             unsynced: Vec::new(),
             new_name: false,
+            mark,
             cache: Cache::new(cache_bytes),
             buffer: Vec::new(),
             failed: None,
         };
         if journal.segments.is_empty() {
             journal.begin_segment()?;
+            journal.begin_sync().run()?;
+            journal.synced = journal.end;
         }
-        // A process that was killed, or whose sync failed, may have left unsynced writes in the system's
-        // cache. Nobody was told of them, but they are part of the log from now on, so sync them first.
-        // `tests/simulation` found this.
-        journal.unsynced = journal.segments.iter().map(|segment| Arc::clone(&segment.file)).collect();
-        journal.new_name = true;
-        journal.begin_sync().run()?;
-        journal.synced = journal.end;
         Ok(journal)
+    }
+
+    pub(super) fn doubt(&self) -> Option<Doubt> {
+        self.mark.doubt()
+    }
+
+    /// The next sync writes this into the mark. Returns the mark, so that the caller can sync it then.
+    pub(super) fn clear_doubt(&mut self) -> MarkFile {
+        self.mark.clear_doubt();
+        self.mark.clone()
     }
 
     pub(super) fn standing(&self) -> &Standing {
@@ -225,7 +250,8 @@ impl Journal {
 
     fn read_one(&self, index: u64) -> io::Result<EntryOf<TypeConfig>> {
         let damaged = |why: &str| {
-            let why = format!("entry {index} of the log in {} is damaged: {why}", self.dir.display());
+            let why =
+                format!("entry {index} of the log in {} is damaged: {why}. {REPAIR}", self.dir.display());
             io::Error::new(io::ErrorKind::InvalidData, why)
         };
         let place = self.contents.place(index).ok_or_else(|| damaged("its position is unknown"))?;
@@ -410,7 +436,8 @@ impl Journal {
         let mut files = std::mem::take(&mut self.unsynced);
         files.extend(self.segments.back().map(|last| Arc::clone(&last.file)));
         let dir = std::mem::take(&mut self.new_name).then(|| self.dir.clone());
-        Sync { disk: Arc::clone(&self.disk), files, dir, up_to: self.end }
+        let mark = self.mark.at(self.end, &self.contents.standing);
+        Sync { disk: Arc::clone(&self.disk), files, dir, up_to: self.end, mark }
     }
 
     /// Records the result of a sync. After a failed sync the contents of the disk are unknown, so nothing may

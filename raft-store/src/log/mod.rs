@@ -9,6 +9,7 @@
 mod cache;
 mod frame;
 mod journal;
+mod mark;
 mod record;
 mod recover;
 
@@ -24,11 +25,12 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::{oneshot, watch};
 
-use crate::disk::SharedDisk;
+use crate::disk::{SharedDisk, blocking};
 use crate::metrics::{APPEND_SECONDS, SYNC_ENTRIES};
 use crate::planted::{self, Bug};
 use crate::types::TypeConfig;
 use journal::Journal;
+pub use mark::Doubt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogSizes {
@@ -98,6 +100,27 @@ impl LogStore {
     #[must_use]
     pub fn watch_open(&self) -> watch::Receiver<()> {
         self.open.subscribe()
+    }
+
+    /// Why this log may lack what its node has acknowledged, if there is a reason.
+    #[must_use]
+    pub fn doubt(&self) -> Option<Doubt> {
+        self.lock().journal.doubt()
+    }
+
+    /// Syncs the log, and records durably that it is complete.
+    pub(crate) async fn clear_doubt(&self) -> io::Result<()> {
+        let (mark, disk) = {
+            let mut shared = self.lock();
+            (shared.journal.clear_doubt(), Arc::clone(&shared.disk))
+        };
+        self.durably(|_| Ok(())).await?;
+        blocking(&*disk, move || mark.sync()).await
+    }
+
+    /// The last entry, whether or not it is synced.
+    pub(crate) fn last(&self) -> Option<LogIdOf<TypeConfig>> {
+        self.lock().journal.standing().last
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {

@@ -1,6 +1,5 @@
-//! Reads the journal when it is opened. A torn write at the end was never acknowledged, so it is cut off. Any
-//! other difference from what was written is damage, and the log is refused: acknowledged entries may be
-//! missing.
+//! Reads the journal when it is opened. An incomplete end is cut off; `mark` tells whether it was acknowledged.
+//! Any other difference from what was written is damage, and the log is refused.
 
 use std::io;
 use std::path::Path;
@@ -9,6 +8,7 @@ use super::frame::{self, AROUND, Found, is_zeros};
 use super::journal::{Contents, Place, SPARE, Segment};
 use super::record::Record;
 use crate::disk::SharedDisk;
+use crate::quarantine::REPAIR;
 
 #[derive(Debug, Default)]
 pub(super) struct Recovered {
@@ -20,11 +20,7 @@ pub(super) struct Recovered {
 
 #[derive(Debug, thiserror::Error)]
 enum Refused {
-    #[error(
-        "the log in {dir} is damaged: {file}, byte {offset}: {why}. Nothing was changed. This node must not \
-         vote with what is left. Let it join again and get its data from its peers: docs/operations.md, \"A \
-         node whose data is damaged\""
-    )]
+    #[error("the log in {dir} is damaged: {file}, byte {offset}: {why}. Nothing was changed. {REPAIR}")]
     Damaged { dir: String, file: String, offset: u64, why: String },
     #[error(
         "the log in {dir} was written by a development build before 0.1.0 ({file}), which this build does not read; finish \
@@ -217,7 +213,7 @@ fn cut(
             file = %segment.path.display(),
             offset = bad.offset,
             why = bad.why,
-            "cutting off a torn write at the end of the log"
+            "cutting off an incomplete write at the end of the log"
         );
         segment.file.set_len(bad.offset)?;
         // A failure only makes later writes slower.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use domain::ClusterId;
 
 use crate::disk::{Disk, LocalDisk, whole};
+use crate::quarantine::REPAIR;
 
 const FILE: &str = "joined";
 
@@ -21,10 +22,7 @@ impl Joined {
             Ok(bytes) => {
                 String::from_utf8_lossy(&bytes).trim().parse().map(|cluster| Self(Some(cluster))).map_err(
                     |_| {
-                        let why = format!(
-                            "invalid cluster id in {}; join again with an empty directory",
-                            path.display()
-                        );
+                        let why = format!("invalid cluster id in {}. {REPAIR}", path.display());
                         io::Error::new(io::ErrorKind::InvalidData, why)
                     },
                 )

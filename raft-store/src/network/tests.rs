@@ -75,7 +75,7 @@ enum Call {
 /// Like openraft, it drops a call that takes too long, and makes a new client for each vote.
 async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> {
     let (dir, far) = (tempfile::tempdir()?, Arc::new(far));
-    let mut network = Network::new(Caller {
+    let caller = Caller {
         transport: Arc::clone(&far) as Arc<dyn Transport>,
         disk: Arc::new(LocalDisk),
         from: 1,
@@ -84,7 +84,8 @@ async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> 
         joined: Joined::default(),
         connect_timeout: CONNECT_TIMEOUT,
         guest: false,
-    });
+    };
+    let mut network = Network::new(caller, Quarantine::default());
     let address = NodeAddress { name: "far".to_owned(), cluster_addr: "far:1".to_owned() };
     let mut heartbeats = network.new_heartbeat_client(2, &address).await;
     for failures in 0..10 {

@@ -30,22 +30,26 @@ impl Server {
     pub(super) async fn refuses(&self, hello: &Hello, link: &Channel) -> Option<String> {
         let (from, peer) = (hello.from, &link.peer);
         let mistaken = self.check(hello, peer);
-        if mistaken.is_some() || hello.target.is_none() || self.belongs(from, peer) {
+        if mistaken.is_some() {
             return mistaken;
         }
-        if self.members.is_vouched_for(from, peer).await {
+        // That member may have been replaced by the caller while this node was away.
+        let namesake = self.find_member(|id, name| id != from && name == peer);
+        if hello.target.is_none() {
+            return namesake.map(|(id, name)| another_member(from, peer, id, &name));
+        }
+        if self.belongs(from, peer) || self.members.is_vouched_for(from, peer).await {
             return None;
         }
         Some(format!(
-            "{peer}, node {from:016x}, is no member of this cluster as far as {me} knows. If `troupe cluster members` lists it, {me} \
-             was away for too long: `troupe cluster reseed` on {me}. Otherwise admit it: `troupe token \
-             create {peer} --right join`, then there `troupe node --join TOKEN` with an empty data directory",
+            "{peer}, node {from:016x}, is no member of this cluster as far as {me} knows. If `troupe cluster members` lists that id, {me} \
+             was away: start a member that it knows, or run `troupe cluster reseed --config FILE` on {me}. Otherwise \
+             run that command on {peer}",
             me = self.me.name
         ))
     }
 
-    /// Finds a wrong cluster, a wrong target, a removed node, or a certificate that belongs to another
-    /// member.
+    /// Finds a wrong cluster, a wrong target, a removed node, or an id that belongs to another member.
     fn check(&self, hello: &Hello, peer: &str) -> Option<String> {
         if let (Some(theirs), Some(ours)) = (hello.cluster, self.members.caller.cluster())
             && theirs != ours
@@ -55,12 +59,15 @@ impl Server {
         if let Some(target) = hello.target.filter(|target| *target != self.me.node) {
             return Some(format!("this is node {:016x}, not node {target:016x}", self.me.node));
         }
-        let membership = self.raft.metrics();
-        let metrics = membership.borrow_watched();
         // A node without a log is new. Only the nodes with which it forms a cluster, or the cluster that
         // admitted it, may call it. A call of any other cluster is meant for an earlier node that had a log
         // under this id.
-        let is_new = metrics.last_log_index.is_none() && metrics.current_term == 0;
+        let is_new = {
+            // Release this before the metrics are read again: Raft may be waiting to write them in between.
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.last_log_index.is_none() && metrics.current_term == 0
+        };
         if is_new && hello.cluster.is_some() && hello.target.is_some() && !self.is_awaited(hello.from) {
             return Some(format!(
                 "this node, {:016x}, is new and has no log; if it had one it may not come back under its id: \
@@ -72,12 +79,18 @@ impl Server {
         if hello.target.is_some() && self.was_removed(hello.from) {
             return Some(format!("node {:016x} was removed from this cluster", hello.from));
         }
-        // Check both directions: each id belongs to one name, and each name to one id.
+        let other = self.find_member(|id, name| id == hello.from && name != peer);
+        other.map(|(id, name)| another_member(hello.from, peer, id, &name))
+    }
+
+    /// The id and the name of the first member that is as wanted.
+    fn find_member(&self, wanted: impl Fn(u64, &str) -> bool) -> Option<(u64, String)> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
         let state = &self.view.current().state;
         let of_raft = metrics.membership_config.nodes().map(|(id, node)| (*id, node.name.as_str()));
         let let_in = state.admitted.iter().map(|(id, admission)| (id.0, admission.name.as_str()));
-        let other = of_raft.chain(let_in).find(|(id, name)| (*id == hello.from) != (*name == peer));
-        other.map(|(id, name)| another_member(hello.from, peer, id, name))
+        of_raft.chain(let_in).find(|(id, name)| wanted(*id, name)).map(|(id, name)| (id, name.to_owned()))
     }
 
     /// True once the node was removed and has also left Raft's membership.

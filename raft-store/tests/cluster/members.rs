@@ -241,7 +241,7 @@ async fn a_node_that_lost_its_log_does_not_vote_again_under_its_id() -> Result {
     // With the mark of its lost log, the node does not start.
     lose(&nodes.data_dir(wiped), &["node-id", "member"])?;
     let refused = nodes.start(wiped).await.err().ok_or("it started")?.to_string();
-    assert!(refused.contains("may not vote again") && refused.contains("troupe cluster remove"), "{refused}");
+    assert!(refused.contains("may not vote again") && refused.contains("troupe cluster reseed"), "{refused}");
 
     // With only its id, as after restoring a copy, the node accepts nothing from the cluster. The cluster
     // continues without it.

@@ -4,6 +4,7 @@
 mod backup;
 mod members;
 mod nodes;
+mod quarantine;
 mod recovery;
 mod vouched;
 

@@ -9,6 +9,17 @@ use raft_store::{Compaction, Store, Voting};
 use super::nodes::{Nodes, Result};
 use super::token;
 
+/// Hands leadership to a voter. A hand-over promises no winner: if its votes are late, any voter may be elected.
+async fn make_leader(nodes: &Nodes, n: usize) -> Result {
+    let id = nodes.id(n)?;
+    let hand_over = async {
+        while nodes.store(n).transfer_leader(Some(id)).await != Ok(id) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    Ok(tokio::time::timeout(Duration::from_secs(60), hand_over).await?)
+}
+
 /// While a member is away, a new node joins, takes its place and leads. Then `tokens` more tokens are
 /// created, and the member returns.
 async fn comes_back(compaction: Compaction, tokens: u128) -> Result<Nodes> {
@@ -24,8 +35,7 @@ async fn comes_back(compaction: Compaction, tokens: u128) -> Result<Nodes> {
     nodes.start(joined).await?;
     let id = nodes.id(joined)?;
     nodes.sees(first, "the new member vote", |store| store.status().voters.contains(&id)).await?;
-    nodes.store(first).transfer_leader(Some(id)).await?;
-    nodes.sees(joined, "itself lead", |store| store.leadership().borrow().is_me).await?;
+    make_leader(&nodes, joined).await?;
     for n in 0..tokens {
         nodes.store(joined).propose(token(100 + n)).await?.accepted()?;
     }
@@ -46,5 +56,36 @@ async fn a_member_that_was_away_follows_a_leader_that_joined_meanwhile() -> Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn returning_member_takes_a_snapshot_from_a_new_leader() -> Result {
     comes_back(Compaction { snapshot_every: 20, keep: 0 }, 100).await?.stop_all().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_was_away_follows_a_leader_that_took_the_name_of_a_removed_one() -> Result {
+    let mut nodes = Nodes::new(3, 3)?;
+    nodes.start_all().await?;
+    nodes.all_have(|state| state.cluster.is_some()).await?;
+    let first = nodes.leader().await?;
+    let away = nodes.admit("away").await?;
+    nodes.start(away).await?;
+    nodes.sees(away, "its role", |store| !store.status().learners.is_empty()).await?;
+    nodes.stop(away).await;
+
+    let replaced = (first + 1) % 3;
+    let old = nodes.id(replaced)?;
+    nodes.store(first).remove_member(old).await?;
+    nodes.store(replaced).removed().await;
+    nodes.stop(replaced).await;
+    std::fs::remove_dir_all(nodes.data_dir(replaced).parent().ok_or("no parent")?)?;
+    let new = nodes.admit(&format!("n{replaced}")).await?;
+    nodes.start(new).await?;
+    let id = nodes.id(new)?;
+    nodes.sees(first, "the new member vote", |store| store.status().voters.contains(&id)).await?;
+    make_leader(&nodes, new).await?;
+    nodes.store(new).propose(token(100)).await?.accepted()?;
+
+    nodes.start(away).await?;
+    nodes.all_have(|state| state.tokens.contains(&TokenId(100))).await?;
+    nodes.hashes_agree().await?;
+    nodes.stop_all().await;
     Ok(())
 }

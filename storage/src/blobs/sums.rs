@@ -16,7 +16,11 @@ pub const BLOCK_BYTES: u64 = 256 * 1024;
 /// The error for bytes that are not those of the blob. Its kind is `InvalidData`.
 #[must_use]
 pub fn damaged(blob: Blob) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("blob {} is damaged", hex::encode(blob.digest)))
+    let why = format!(
+        "blob {} is damaged; a good copy replaces it by itself, and if there is none, run `troupe cluster forget-lost`",
+        hex::encode(blob.digest)
+    );
+    io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

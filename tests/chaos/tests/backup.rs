@@ -182,3 +182,73 @@ async fn reseeded_node_still_serves_the_files_on_its_disk() {
     }
     until_copied(&cluster).await;
 }
+
+/// The runs that an answer lists as lost, each with a log and an artifact.
+fn lost_runs(lost: &Value) -> Vec<String> {
+    let logs = lost["items"].as_array().unwrap().iter().filter(|item| item["artifact"].is_null());
+    let mut runs: Vec<_> = logs.map(|log| log["attempt"].as_str().unwrap().replace(".0/1", "")).collect();
+    runs.sort();
+    assert_eq!((&lost["logs"], &lost["artifacts"]), (&json!(runs.len()), &json!(runs.len())), "{lost}");
+    runs
+}
+
+async fn until_it_leads(node: &Node) {
+    until("the node leads", async || (node.try_get("/v1/cluster").await?["is_me"] == true).then_some(()))
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recover_and_restore_list_their_losses_and_keep_what_disks_have() {
+    let more = "storage = { replicas = 1 }".to_owned();
+    let mut cluster = Cluster::start_with(&Plan { signs: true, more, ..Plan::fake(3) }.patient()).await;
+    let runs = [left_on(&cluster, 0).await, left_on(&cluster, 1).await, left_on(&cluster, 2).await];
+    let before = [shown(&cluster.nodes[0], &runs[0]).await, shown(&cluster.nodes[0], &runs[1]).await];
+    until_copied(&cluster).await;
+    let file = cluster.dir.path().join("troupe.backup");
+    let _ = cluster.nodes[0].cli(&["cluster", "backup", text(&file)]).expect_success();
+    let verified = cluster.nodes[0].cli(&["cluster", "backup", "--verify", text(&file), "--json"]);
+    assert_eq!(lost_runs(&commands(&verified.expect_success())["lost"]), runs);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
+
+    // A recovery keeps what the first disk has, and says beforehand what it lacks.
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].dir.join("config.toml"));
+    let recover = ["cluster", "recover", "--config", text(&first)];
+    let said = cluster.nodes[0].cli(&recover);
+    assert!(said.err.contains("will lack 2 logs, 2 artifacts") && said.out.contains(&runs[2]), "{said:?}");
+    let recovered = cluster.nodes[0].cli(&[&recover[..], &["--yes", "--json"]].concat());
+    assert_eq!(lost_runs(&commands(&recovered.expect_success())["lost"]), runs[1..]);
+    cluster.nodes[0].start();
+    until_it_leads(&cluster.nodes[0]).await;
+
+    // The second machine brings its files along. The rest is forgotten.
+    let _ = cluster.nodes[0].cli(&["cluster", "reseed", "--config", text(&second)]).expect_success();
+    cluster.nodes[1].start();
+    until("only the files of the third disk are lost", async || {
+        let lost = cluster.nodes[0].try_get("/v1/storage/lost").await?;
+        (lost["logs"] == 1 && lost["artifacts"] == 1).then_some(())
+    })
+    .await;
+    let listed = cluster.nodes[0].cli(&["cluster", "forget-lost", "--json"]);
+    assert_eq!((listed.code, &lost_runs(&commands(&listed.out))[..]), (4, &runs[2..]));
+    assert_eq!(cluster.nodes[0].get("/v1/storage").await["unavailable"], 3);
+    let forgot = cluster.nodes[0].cli(&["cluster", "forget-lost", "--yes"]).expect_success();
+    assert_eq!(forgot, "forgot 1 log, 1 artifact");
+    assert_eq!(cluster.nodes[0].get("/v1/storage").await["unavailable"], 0);
+    assert_eq!(cluster.nodes[0].get(&format!("/v1/runs/{}", runs[2])).await["outcome"], "succeeded");
+    for (run, before) in runs.iter().zip(&before) {
+        assert_eq!(shown(&cluster.nodes[0], run).await, *before);
+    }
+
+    // A backup of only the state is restored over the second node, whose files stay.
+    cluster.nodes[..2].iter_mut().for_each(Node::kill);
+    let restore = ["cluster", "restore", text(&file), "--config", text(&second), "--json"];
+    let looked = cluster.nodes[1].cli(&[&restore[..], &["--dry-run"]].concat());
+    assert_eq!(lost_runs(&commands(&looked.expect_success())["lost"]), [runs[0].clone(), runs[2].clone()]);
+    let refused = cluster.nodes[1].cli(&restore);
+    assert!(refused.code == 4 && refused.err.contains("--replace"), "{refused:?}");
+    let _ = cluster.nodes[1].cli(&[&restore[..], &["--replace"]].concat()).expect_success();
+    cluster.nodes[1].start();
+    until_it_leads(&cluster.nodes[1]).await;
+    assert_eq!(shown(&cluster.nodes[1], &runs[1]).await, before[1]);
+}

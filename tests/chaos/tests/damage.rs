@@ -1,10 +1,13 @@
-//! A node refuses to start when a byte of its log has changed. One command turns it into a new node.
+//! A node refuses to start when a byte of its log has changed. One command turns it into a new node. A node
+//! whose log has lost its end repairs itself.
 
 use std::fs;
 
 use chaos::cluster::{Cluster, Plan, text};
+use chaos::faults::shorten_log;
 use chaos::submits::Submits;
 use chaos::until;
+use reqwest::Method;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_a_damaged_log_refuses_to_start_and_can_be_reseeded() {
@@ -27,7 +30,7 @@ async fn node_with_a_damaged_log_refuses_to_start_and_can_be_reseeded() {
     let refused = cluster.nodes[2].cli(&["node", "--config", text(&config)]);
     assert_ne!(refused.code, 0);
     assert!(
-        refused.err.contains("is damaged") && refused.err.contains("docs/operations.md"),
+        refused.err.contains("is damaged") && refused.err.contains("troupe cluster reseed"),
         "{}",
         refused.err
     );
@@ -46,5 +49,35 @@ async fn node_with_a_damaged_log_refuses_to_start_and_can_be_reseeded() {
     cluster.settled().await;
     for run in &accepted {
         cluster.nodes[2].get(&format!("/v1/runs/{run}")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_a_shortened_log_is_not_ready_until_it_has_caught_up() {
+    let mut cluster = Cluster::start_with(&Plan::fake(3).patient()).await;
+    let submits = Submits::start(&cluster.nodes);
+    submits.more(30).await;
+    let accepted = submits.end().await.accepted;
+    cluster.agreed().await;
+    let leader = cluster.leader().await;
+    let (cut, other) = cluster.others(leader);
+    cluster.nodes[cut].stop();
+    cluster.nodes[other].stop();
+    shorten_log(&cluster.nodes[cut].data(), 2_000);
+    cluster.nodes[cut].start();
+    let waits = format!("an answer from {}.", cluster.nodes[other].name);
+    until("the node says whom it waits for", async || {
+        let answer = cluster.nodes[cut].request(Method::GET, "/readyz").send().await.ok()?;
+        (answer.status() == 503 && answer.text().await.ok()?.contains(&waits)).then_some(())
+    })
+    .await;
+
+    cluster.nodes[other].start();
+    until("the node is ready", async || cluster.nodes[cut].try_get("/readyz").await).await;
+    cluster.settled().await;
+    cluster.nodes[other].stop();
+    let _ = cluster.nodes[cut].cli(&["token", "create", "one-more"]).expect_success();
+    for run in &accepted {
+        cluster.nodes[cut].get(&format!("/v1/runs/{run}")).await;
     }
 }

@@ -10,7 +10,7 @@ use crash::seen::Result;
 use openraft::alias::VoteOf;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use raft_store::disk::LocalDisk;
-use raft_store::{LogStore, TypeConfig};
+use raft_store::{Doubt, LogStore, TypeConfig};
 
 /// The contents of a log, for comparison.
 #[derive(Debug, PartialEq)]
@@ -96,7 +96,7 @@ async fn flipped_bit_in_the_log_is_refused_with_instructions() -> Result {
             match standing(&bad).await {
                 Err(error) => {
                     let error = error.to_string();
-                    assert!(error.contains("damaged") && error.contains("docs/operations.md"), "{error}");
+                    assert!(error.contains("damaged") && error.contains("troupe cluster reseed"), "{error}");
                     refused += 1;
                 }
                 // The byte is in the unused part, so nothing is lost.
@@ -150,5 +150,54 @@ async fn log_of_an_earlier_format_is_refused_by_name() -> Result {
         error.to_string().contains("r-00_000.wal") && error.to_string().contains("empty data directory"),
         "{error}"
     );
+    Ok(())
+}
+
+async fn doubt(dir: &Path) -> Result<Option<Doubt>> {
+    let log = open(dir)?;
+    let doubt = log.doubt();
+    close(log).await;
+    Ok(doubt)
+}
+
+#[tokio::test]
+async fn every_loss_of_an_acknowledged_end_is_noticed() -> Result {
+    let dir = tempfile::tempdir()?;
+    let (good, bad) = (dir.path().join("good"), dir.path().join("bad"));
+    log_of_several_files(&good).await?;
+    let mut log = open(&good)?;
+    log.blocking_append([entry(2, 291, 0)]).await?;
+    log.save_vote(&VoteOf::<TypeConfig>::new(99, 2)).await?;
+    close(log).await;
+    assert_eq!(doubt(&good).await?, None);
+    let last = files(&good)?.pop().ok_or("no file")?;
+    let (used, last) = (used(&fs::read(&last)?) as u64, bad.join(last.file_name().ok_or("no name")?));
+    // The short cuts take only the vote, and one of them ends between two frames. None deletes the file.
+    for length in (used.saturating_sub(50)..used).chain([used / 2, 0]).map(Some).chain([None]) {
+        copy(&good, &bad)?;
+        fs::copy(good.join("mark"), bad.join("mark"))?;
+        match length {
+            Some(length) => fs::OpenOptions::new().write(true).open(&last)?.set_len(length)?,
+            None => fs::remove_file(&last)?,
+        }
+        let shortened = Some(Doubt::Shortened { had: Some(log_id((2, 291))) });
+        assert_eq!([doubt(&bad).await?, doubt(&bad).await?], [shortened; 2], "{length:?} of {used}");
+        fs::remove_dir_all(&bad)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn older_copy_over_the_same_files_and_a_damaged_mark_are_noticed() -> Result {
+    let dir = tempfile::tempdir()?;
+    let (log, moved) = (dir.path().join("log"), dir.path().join("moved"));
+    log_of_several_files(&log).await?;
+    let older = fs::read(log.join("mark"))?;
+    fs::rename(&log, &moved)?;
+    assert_eq!(doubt(&moved).await?, None);
+    fs::write(moved.join("mark"), older)?;
+    assert_eq!(doubt(&moved).await?, Some(Doubt::Copied));
+    fs::write(moved.join("mark"), "something else")?;
+    assert_eq!(doubt(&moved).await?, Some(Doubt::BadMark));
     Ok(())
 }

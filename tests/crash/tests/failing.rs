@@ -101,9 +101,10 @@ fn is_of_the_log(file: &fs::DirEntry) -> bool {
 async fn file_that_cannot_be_removed_also_keeps_later_files() -> Result {
     let dir = tempfile::tempdir()?;
     let disk: SharedDisk = Arc::new(LocalDisk);
-    let faulty: SharedDisk =
-        Arc::new(FaultyDisk::over(Arc::clone(&disk), Arc::new(FirstStays(AtomicBool::new(true)))));
+    let fault = Arc::new(FirstStays(AtomicBool::new(false)));
+    let faulty: SharedDisk = Arc::new(FaultyDisk::over(Arc::clone(&disk), Arc::clone(&fault) as _));
     let mut storage = seen::open(&faulty, dir.path())?;
+    fault.0.store(true, Ordering::SeqCst);
     let (mut last, term) = (0, 1);
     while files(dir.path())? < 9 {
         last += 1;

@@ -39,6 +39,13 @@ impl Watch {
         let index = node.index;
         let Some(process) = node.process.as_mut() else { return Ok(()) };
         let Some(store) = process.store.as_ref() else { return Ok(()) };
+        // No simulated fault takes away what was synced.
+        if let Some(why) = store.quarantine() {
+            return Err(format!("n{index}: {why}"));
+        }
+        if store.shortened_logs() > 0 {
+            return Err(format!("a member has lost entries that it had acknowledged to n{index}"));
+        }
         let leadership = store.leadership().borrow().clone();
         if leadership.is_me {
             let before = self.leaders.insert(leadership.term, index);

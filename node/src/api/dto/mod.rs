@@ -55,7 +55,7 @@ pub use settings::{
     EnvironmentPut, EnvironmentRemoved, EnvironmentView, PutEnvironment, PutVariable, VariablePut,
     VariableRemoved, VariableView,
 };
-pub use storage::{NodeStorageView, StorageView};
+pub use storage::{LostItem, LostOutputView, NodeStorageView, StorageView};
 pub use why::{ExplanationView, NodeSample, PlanView, RejectionView, WhyView};
 pub use workflows::{InputView, ScheduleView, WorkflowView};
 

@@ -34,3 +34,45 @@ pub struct NodeStorageView {
     /// Blobs and logs of this node that others have yet to take. It falls to 0 while the node drains.
     pub to_copy: u64,
 }
+
+/// Logs, artifacts and caches of which no copy is left.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct LostOutputView {
+    /// Number of logs.
+    pub logs: u64,
+    /// Number of artifacts.
+    pub artifacts: u64,
+    /// Number of caches.
+    pub caches: u64,
+    /// The logs and artifacts, newest first. The API lists at most 1,000.
+    pub items: Vec<LostItem>,
+}
+
+/// A log or an artifact of which no copy is left.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct LostItem {
+    /// The attempt that made it, as `RUN.JOB/NUMBER`.
+    pub attempt: String,
+    /// The artifact's name, which is empty for the files of `x-troupe.artifacts`. Null for a log.
+    pub artifact: Option<String>,
+}
+
+impl LostOutputView {
+    /// Lists at most `limit` items.
+    #[must_use]
+    pub fn new(lost: &domain::LostOutput, limit: usize) -> Self {
+        let logs = lost.logs.iter().map(|id| (*id, None));
+        let mut all: Vec<_> = logs.chain(lost.artifacts.iter().map(|(id, name)| (*id, Some(name)))).collect();
+        all.sort_by_key(|(id, name)| (std::cmp::Reverse(*id), *name));
+        let item = |(id, name): (domain::AttemptId, Option<&String>)| LostItem {
+            attempt: id.to_string(),
+            artifact: name.cloned(),
+        };
+        Self {
+            logs: lost.logs.len() as u64,
+            artifacts: lost.artifacts.len() as u64,
+            caches: lost.caches,
+            items: all.into_iter().take(limit).map(item).collect(),
+        }
+    }
+}

@@ -4,8 +4,9 @@ use domain::Right;
 
 use super::operation::{Access, Media, Open, Operation, Parameter, Success, Values, of};
 use crate::api::dto::{
-    ActorView, ClusterView, Drain, Leads, MemberRemoved, MemberView, NewToken, NodeStorageView, NodeView,
-    Ready, SignInLink, StorageView, TokenMade, TokenRevoked, TokenView, TransferLeader,
+    ActorView, ClusterView, Drain, Leads, LostOutputView, MemberRemoved, MemberView, NewToken,
+    NodeStorageView, NodeView, Ready, SignInLink, StorageView, TokenMade, TokenRevoked, TokenView,
+    TransferLeader,
 };
 use crate::api::page::Page;
 use crate::api::problem::Code;
@@ -27,7 +28,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         .named(CLUSTER, "ready", "Check that the node is ready")
         .answers(&[Success {
             status: 200,
-            about: "The node belongs to a cluster and knows a leader, and its actors are running.",
+            about: "The node belongs to a cluster and knows a leader, its log is complete, and its actors are running.",
             media: &[Media::Json(of::<Ready>())],
             headers: &[],
         }])
@@ -143,6 +144,27 @@ pub(super) const OPERATIONS: &[Operation] = &[
             media: &[Media::Json(of::<StorageView>())],
             headers: &[],
         }]),
+    Operation::get("/v1/storage/lost", Access::Token(Right::Read, |api, _, _| Box::pin(storage::lost(api))))
+        .named(CLUSTER, "getLostOutput", "List the logs, artifacts and caches of which no member has a copy")
+        .answers(&[Success {
+            status: 200,
+            about: "What is lost.",
+            media: &[Media::Json(of::<LostOutputView>())],
+            headers: &[],
+        }])
+        .fails(&[Code::Unavailable]),
+    Operation::delete(
+        "/v1/storage/lost",
+        Access::Token(Right::Admin, |api, caller, _| Box::pin(storage::forget_lost(api, caller))),
+    )
+    .named(CLUSTER, "forgetLostOutput", "Forget the logs, artifacts and caches of which no member has a copy")
+    .details("Their runs stay. What a lost node has is not forgotten until that node is removed.")
+    .answers(&[Success {
+        status: 200,
+        about: "What was lost just before it was forgotten.",
+        media: &[Media::Json(of::<LostOutputView>())],
+        headers: &[],
+    }]),
     Operation::get(
         "/v1/storage/nodes/{node}",
         Access::Token(Right::Read, |api, _, request| Box::pin(storage::of_node(api, request))),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::{Class, Planned, output};
+use super::{Class, Planned, log, output};
 use crate::history::{Fault, Gap, Nanos};
 use crate::link_quality::LinkQuality;
 use crate::now_nanos;
@@ -43,6 +43,7 @@ pub async fn act(world: &World, fault: &Planned) {
         Class::FlippedByte => output::flipped_byte(world, fault).await,
         Class::FullDuringUpload => output::full_during_upload(world, fault).await,
         Class::LostDuringCopy => output::lost_during_copy(world, fault).await,
+        Class::ShortenedLog => log::shortened_log(world, fault).await,
     };
     let Done { nodes, words, effect } = done;
     world.hit(Fault { class: fault.class, nodes, words, began, ended: now_nanos(), effect });

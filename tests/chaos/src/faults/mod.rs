@@ -2,10 +2,12 @@
 //! each is done.
 
 mod act;
+mod log;
 mod output;
 mod plan;
 
 pub use act::{MIN_FREE_MIB, act, heal};
+pub use log::shorten_log;
 pub use plan::{Planned, plan};
 
 use std::time::Duration;
@@ -53,6 +55,8 @@ pub enum Class {
     FullDuringUpload,
     /// Kill the sender or the receiver of a copy halfway, and start it again after its lease.
     LostDuringCopy,
+    /// Kill one process, cut acknowledged entries off its Raft log, and start it again later.
+    ShortenedLog,
 }
 
 /// Groups faults that exclude each other. Each lane has at most one fault at a time; the lanes are
@@ -72,7 +76,7 @@ impl Lane {
 }
 
 impl Class {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Kill,
         Self::KillLeader,
         Self::KillAll,
@@ -91,6 +95,7 @@ impl Class {
         Self::FlippedByte,
         Self::FullDuringUpload,
         Self::LostDuringCopy,
+        Self::ShortenedLog,
     ];
 
     #[must_use]
@@ -102,6 +107,7 @@ impl Class {
             | Self::Freeze
             | Self::Restart
             | Self::Engine
+            | Self::ShortenedLog
             | Self::LostDuringCopy => Lane::Process,
             Self::Split
             | Self::CutLeader
@@ -136,6 +142,7 @@ impl Class {
             Self::FlippedByte => "flipped_byte",
             Self::FullDuringUpload => "full_during_upload",
             Self::LostDuringCopy => "lost_during_copy",
+            Self::ShortenedLog => "shortened_log",
         }
     }
 
@@ -143,7 +150,7 @@ impl Class {
     fn lasts(self) -> std::ops::Range<u64> {
         match self {
             Self::Kill | Self::KillLeader | Self::Freeze => 800..13_000,
-            Self::KillAll | Self::Restart => 200..3_000,
+            Self::KillAll | Self::Restart | Self::ShortenedLog => 200..3_000,
             Self::Engine => 500..3_000,
             Self::Split | Self::CutLeader | Self::OneWay => 1_500..13_000,
             Self::CutAll => 1_000..6_000,

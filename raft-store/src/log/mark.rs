@@ -1,0 +1,177 @@
+//! The mark beside the log's files: how far the log was synced, and which file the mark itself is. The files of
+//! the log cannot show that their end is missing, or that they are an older copy. See docs/adr/0032.
+//!
+//! The mark is overwritten after each sync of the log, and is not synced with it. So it may be behind the log
+//! after a power failure, but it is never ahead of an intact one.
+
+use std::fmt;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use openraft::alias::LogIdOf;
+use serde::{Deserialize, Serialize};
+
+use super::frame::{self, Found};
+use super::record::Standing;
+use crate::disk::{Disk, DiskFile, whole};
+use crate::types::TypeConfig;
+
+const FILE: &str = "mark";
+/// Every mark has this size. It is less than a sector, so a mark is never written in part.
+const BYTES: usize = 256;
+
+/// Why a log may lack entries or a vote that its node has acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Doubt {
+    /// The log ends before a position that was synced.
+    Shortened {
+        /// The last entry that it once had.
+        #[serde(with = "crate::forms")]
+        had: Option<LogIdOf<TypeConfig>>,
+    },
+    /// The files are not the ones that the node wrote.
+    Copied,
+    /// The mark cannot be read.
+    BadMark,
+}
+
+impl Doubt {
+    /// The last entry that the log is known to have had.
+    pub(crate) fn had(self) -> Option<LogIdOf<TypeConfig>> {
+        match self {
+            Self::Shortened { had } => had,
+            Self::Copied | Self::BadMark => None,
+        }
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Shortened { had } => {
+                let index = had.map_or(0, |had| had.index);
+                write!(f, "the log has lost its end, which was synced up to entry {index}")
+            }
+            Self::Copied => f.write_str("the log is a copy, which may lack the latest entries"),
+            Self::BadMark => f.write_str("log/mark is damaged, so the log may lack the latest entries"),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Mark {
+    /// [`DiskFile::identity`] of the file that this was written to.
+    file: u64,
+    /// The log was synced up to this position, where it had this standing.
+    synced: u64,
+    standing: Standing,
+    /// Stays through restarts, until the node has caught up.
+    doubt: Option<Doubt>,
+}
+
+impl Mark {
+    /// Compares the mark with the log that was found.
+    fn judge(&self, file: u64, end: u64, found: &Standing) -> Option<Doubt> {
+        // Records of what is committed or purged were promised to nobody.
+        let differs = (found.vote, found.last) != (self.standing.vote, self.standing.last);
+        if end < self.synced && differs {
+            let had = self.standing.last.max(self.doubt.and_then(Doubt::had));
+            return Some(Doubt::Shortened { had });
+        }
+        self.doubt.or((file != self.file).then_some(Doubt::Copied))
+    }
+}
+
+/// Checks the log in `dir`, which ends at `end`, against its mark. Logs of earlier releases have none. Blocking.
+pub(super) fn check(disk: &dyn Disk, dir: &Path, end: u64, found: &Standing) -> io::Result<Option<Doubt>> {
+    let path = dir.join(FILE);
+    let bytes = match whole::read(disk, &path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => read?,
+    };
+    let Found::Frame { body, .. } = frame::look(&bytes, 0, 0) else { return Ok(Some(Doubt::BadMark)) };
+    let Ok(mark) = codec::decode::<Mark>(body, BYTES) else { return Ok(Some(Doubt::BadMark)) };
+    Ok(mark.judge(disk.open(&path)?.identity()?, end, found))
+}
+
+/// What the next sync of the log writes into the mark.
+#[derive(Debug, Clone)]
+pub(super) struct MarkFile {
+    file: Arc<dyn DiskFile>,
+    mark: Mark,
+}
+
+impl MarkFile {
+    /// Replaces the mark by a new file, durably. A new file at each start exposes an older copy even if that was
+    /// written over the existing files. The log must be synced up to `synced`. Blocking.
+    pub(super) fn renew(
+        disk: &dyn Disk,
+        dir: &Path,
+        synced: u64,
+        standing: &Standing,
+        doubt: Option<Doubt>,
+    ) -> io::Result<Self> {
+        let fill = |file: &Arc<dyn DiskFile>| {
+            let mark = Mark { file: file.identity()?, synced, standing: standing.clone(), doubt };
+            let filled = Self { file: Arc::clone(file), mark };
+            filled.write().map(|()| filled)
+        };
+        let path = dir.join(FILE);
+        match whole::replace(disk, &path, fill) {
+            // A node must start on a full disk, too.
+            Err(full) if full.kind() == io::ErrorKind::StorageFull => {
+                let filled = fill(&disk.open(&path).map_err(|_| full)?)?;
+                filled.file.sync().map(|()| filled)
+            }
+            replaced => replaced,
+        }
+    }
+
+    pub(super) fn doubt(&self) -> Option<Doubt> {
+        self.mark.doubt
+    }
+
+    pub(super) fn clear_doubt(&mut self) {
+        self.mark.doubt = None;
+    }
+
+    /// The mark for a log that is about to be synced up to `synced`.
+    pub(super) fn at(&self, synced: u64, standing: &Standing) -> Self {
+        let mark = Mark { synced, standing: standing.clone(), ..self.mark };
+        Self { file: Arc::clone(&self.file), mark }
+    }
+
+    /// Blocking.
+    pub(super) fn write(&self) -> io::Result<()> {
+        let mut bytes = Vec::with_capacity(BYTES);
+        frame::put(&mut bytes, 0, 0, |out| codec::encode_into(&self.mark, out))?;
+        bytes.resize(BYTES, 0);
+        self.file.write_all_at(&bytes, 0)
+    }
+
+    /// Blocking.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::LogId;
+    use openraft::alias::VoteOf;
+
+    use super::*;
+
+    #[test]
+    fn largest_mark_fits() -> Result<(), codec::Error> {
+        let id = Some(LogId::new_term_index(u64::MAX, u64::MAX));
+        let vote = Some(VoteOf::<TypeConfig>::new(u64::MAX, u64::MAX));
+        let standing = Standing { vote, committed: id, purged: id, last: id };
+        let mark =
+            Mark { file: u64::MAX, synced: u64::MAX, standing, doubt: Some(Doubt::Shortened { had: id }) };
+        let bytes = frame::put(&mut Vec::new(), 0, 0, |out| codec::encode_into(&mark, out))?;
+        assert!(bytes as usize <= BYTES, "{bytes}");
+        Ok(())
+    }
+}

@@ -1,0 +1,68 @@
+//! Notices on the leader that a member lacks entries which it has acknowledged. Openraft then sends them again.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use openraft::alias::{LogIdOf, VoteOf};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+
+use crate::types::{NodeAddress, TypeConfig};
+
+/// An entry, and the leader that it was acknowledged to.
+type Last = Option<(VoteOf<TypeConfig>, LogIdOf<TypeConfig>)>;
+
+/// The last entry that one member has acknowledged. All its connections share this.
+#[derive(Debug)]
+pub(super) struct Acknowledged {
+    member: NodeAddress,
+    last: Mutex<Last>,
+    /// Counts the losses of all members.
+    losses: Arc<AtomicU64>,
+}
+
+/// What is known of a request when it is sent. A later acknowledgement says nothing about its response.
+pub(super) struct Sent {
+    vote: VoteOf<TypeConfig>,
+    last: Option<LogIdOf<TypeConfig>>,
+    /// The member's last acknowledged entry, if the request builds on no later one.
+    promised: Option<LogIdOf<TypeConfig>>,
+}
+
+impl Acknowledged {
+    pub(super) fn new(member: NodeAddress, losses: Arc<AtomicU64>) -> Self {
+        Self { member, last: Mutex::default(), losses }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Last> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn sending(&self, request: &AppendEntriesRequest<TypeConfig>) -> Sent {
+        let before =
+            self.lock().filter(|(vote, last)| *vote == request.vote && request.prev_log_id <= Some(*last));
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        Sent { vote: request.vote, last, promised: before.map(|(_, last)| last) }
+    }
+
+    pub(super) fn answered(&self, sent: &Sent, response: &AppendEntriesResponse<TypeConfig>) {
+        let mut known = self.lock();
+        match (response, sent.last, sent.promised) {
+            (AppendEntriesResponse::Success, Some(last), _)
+                if known
+                    .is_none_or(|(vote, before)| vote < sent.vote || vote == sent.vote && before < last) =>
+            {
+                *known = Some((sent.vote, last));
+            }
+            // Several requests may meet the same loss.
+            (AppendEntriesResponse::Conflict, _, Some(promised)) if known.take().is_some() => {
+                self.losses.fetch_add(1, Ordering::Relaxed);
+                tracing::error!(
+                    node = %self.member,
+                    acknowledged = promised.index,
+                    "a member has lost entries that it had acknowledged; sending them again. Check its disk"
+                );
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Takes a node through its quarantine: asks the other voters, adopts their term, and waits for the entries.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use openraft::alias::VoteOf;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::VoteRequest;
+
+use super::rules::{Answer, Bound, bound};
+use super::{Quarantine, Stage};
+use crate::LogStore;
+use crate::connection::Connection;
+use crate::log::Doubt;
+use crate::members::{Ask, Members, Role, Told};
+use crate::types::{NodeAddress, TypeConfig};
+use crate::wire::{Request, Response};
+
+/// No node has this id: ids have 63 bits.
+const NOBODY: u64 = u64::MAX;
+/// A quarantine that lasts is logged again after this many election timeouts.
+const REMIND_AFTER: u32 = 50;
+
+/// A pre-vote that no candidate sends. It changes nothing, and every release answers it with its vote and its
+/// last entry.
+pub(crate) fn question() -> VoteRequest<TypeConfig> {
+    VoteRequest::new(VoteOf::<TypeConfig>::new(0, NOBODY), None)
+}
+
+pub(crate) fn is_question(request: &VoteRequest<TypeConfig>) -> bool {
+    request.vote == question().vote
+}
+
+/// Runs until the quarantine has ended.
+pub(crate) async fn run(quarantine: Quarantine, doubt: Doubt, members: Arc<Members>, log: LogStore) {
+    let remind = async {
+        loop {
+            if let Some(why) = quarantine.explain() {
+                tracing::error!("{why}");
+            }
+            tokio::time::sleep(members.timings.election * REMIND_AFTER).await;
+        }
+    };
+    let inquiry = Inquiry { quarantine: &quarantine, members: &members, log: &log };
+    tokio::select! {
+        biased;
+        () = remind => {}
+        ended = inquiry.run(doubt) => match ended {
+            Ok(()) => tracing::warn!("the log is complete again: this node has left its quarantine"),
+            Err(error) => tracing::error!(%error, "failed to end the quarantine; start this node again"),
+        },
+    }
+}
+
+struct Inquiry<'a> {
+    quarantine: &'a Quarantine,
+    members: &'a Members,
+    log: &'a LogStore,
+}
+
+impl Inquiry<'_> {
+    async fn run(&self, doubt: Doubt) -> io::Result<()> {
+        let (raft, timings) = (&self.members.raft, self.members.timings);
+        // By then, an election in which this node cast a vote that it has lost is won or over.
+        tokio::time::sleep(timings.election).await;
+        let bound = self.ask_until_known().await;
+        self.adopt(bound.term).await?;
+        let needed = bound.last.max(doubt.had());
+        self.quarantine.enter(Stage::CatchingUp(needed));
+        while self.log.last() < needed {
+            tokio::time::sleep(timings.heartbeat).await;
+        }
+        self.log.clear_doubt().await?;
+        self.quarantine.end();
+        raft.runtime_config().elect(true);
+        Ok(())
+    }
+
+    async fn ask_until_known(&self) -> Bound {
+        let me = self.members.caller.from;
+        let own = Arc::clone(&self.members.raft.metrics().borrow_watched().membership_config);
+        let mut nodes: BTreeMap<_, _> = own.nodes().map(|(id, node)| (*id, node.clone())).collect();
+        loop {
+            let others = nodes.iter().filter(|(id, _)| **id != me);
+            let asks = others.map(|(id, node)| async move { Some((*id, self.ask(*id, node).await?)) });
+            let answers: BTreeMap<_, _> =
+                futures::future::join_all(asks).await.into_iter().flatten().collect();
+            // The entries that are lost may have changed the voters. The most complete log knows best.
+            let best = answers.iter().max_by_key(|(_, answer)| answer.last);
+            let voters = match best.filter(|(_, answer)| answer.last > self.log.last()) {
+                Some((id, _)) => self.voters_known_to(*id, &mut nodes).await,
+                None => Some(own.voter_ids().collect()),
+            };
+            if let Some(voters) = voters {
+                if let Some(bound) = bound(me, &voters, &answers) {
+                    return bound;
+                }
+                let silent = voters.iter().filter(|id| **id != me && !answers.contains_key(id));
+                let names = silent.filter_map(|id| nodes.get(id)).map(|node| node.name.clone());
+                self.quarantine.enter(Stage::Asking(names.collect()));
+            }
+            tokio::time::sleep(self.members.timings.election).await;
+        }
+    }
+
+    async fn call(&self, id: u64, node: &NodeAddress, request: &Request) -> Option<Response> {
+        let caller = &self.members.caller;
+        Connection::new(caller.clone(), id, node.clone()).call(request, caller.connect_timeout).await.ok()
+    }
+
+    async fn ask(&self, id: u64, node: &NodeAddress) -> Option<Answer> {
+        let (response, is_sound) = match self.call(id, node, &Request::PreVote(question())).await? {
+            Response::Vote(response) => (response, true),
+            Response::InQuarantine(response) => (response, false),
+            _ => return None,
+        };
+        Some(Answer { vote: response.vote, last: response.last_log_id, is_sound })
+    }
+
+    /// Asks a node for the voters, and adds them to `nodes`.
+    async fn voters_known_to(
+        &self,
+        id: u64,
+        nodes: &mut BTreeMap<u64, NodeAddress>,
+    ) -> Option<BTreeSet<u64>> {
+        let response = self.call(id, nodes.get(&id)?, &Request::Members(Ask::List)).await?;
+        let Response::Members(Told::Members(members)) = response else { return None };
+        let mut voters = BTreeSet::new();
+        for member in members.into_iter().filter(|member| matches!(member.role, Role::Leader | Role::Voter)) {
+            voters.insert(member.id.0);
+            nodes.insert(member.id.0, NodeAddress { name: member.name, cluster_addr: member.cluster_addr });
+        }
+        Some(voters)
+    }
+
+    /// Spends this node's vote of that term, unless it remembers one. From then on Raft itself refuses leaders of
+    /// earlier terms, and candidates of this one.
+    async fn adopt(&self, term: u64) -> io::Result<()> {
+        loop {
+            let request = VoteRequest::new(VoteOf::<TypeConfig>::new(term, NOBODY), self.log.last());
+            let response = self.members.raft.vote(request).await.map_err(io::Error::other)?;
+            if response.vote.leader_id.term >= term {
+                return Ok(());
+            }
+            // The lease of the last leader that this node remembers has not run out.
+            tokio::time::sleep(self.members.timings.heartbeat).await;
+        }
+    }
+}

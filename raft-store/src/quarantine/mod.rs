@@ -1,0 +1,123 @@
+//! Keeps a node whose log may have lost acknowledged entries, or its vote, from doing harm until it has them
+//! again. See docs/adr/0032.
+//!
+//! Such a node first asks the other voters how far their logs go, and takes no part meanwhile. Then it accepts
+//! entries, and votes only for a candidate whose log goes that far. The quarantine ends when its own log does.
+
+mod inquiry;
+mod rules;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use openraft::alias::LogIdOf;
+
+pub(crate) use inquiry::{is_question, question, run};
+
+use crate::log::Doubt;
+use crate::types::TypeConfig;
+
+type LastEntry = Option<LogIdOf<TypeConfig>>;
+
+/// What every message about damaged data of a node ends with.
+pub(crate) const REPAIR: &str = "To repair this node, run `troupe cluster reseed --config FILE` on its machine: it gets \
+     its data from the other nodes. If there are none, run `troupe cluster restore BACKUP --config FILE --replace` \
+     (docs/operations.md, \"A node whose data is damaged\")";
+
+/// Decides which of Raft's requests this node may send and accept. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Quarantine(Arc<Mutex<Inner>>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    stage: Option<(Doubt, Stage)>,
+    /// The last entry that a leader has called committed. No rightful leader lacks it, so insisting on it costs
+    /// nothing, and it protects a node that cannot know of its loss.
+    committed: LastEntry,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// Holds the names of the voters that have not answered.
+    Asking(Vec<String>),
+    /// Nothing that this node has acknowledged is after this entry.
+    CatchingUp(LastEntry),
+}
+
+impl Quarantine {
+    pub(crate) fn new(doubt: Option<Doubt>) -> Self {
+        let stage = doubt.map(|doubt| (doubt, Stage::Asking(Vec::new())));
+        Self(Arc::new(Mutex::new(Inner { stage, committed: None })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.lock().stage.is_some()
+    }
+
+    /// False while this node may have forgotten a later term than the caller's.
+    pub(crate) fn may_follow(&self) -> bool {
+        !matches!(self.lock().stage, Some((_, Stage::Asking(_))))
+    }
+
+    /// Whether this node may help to elect a candidate with this log. That includes itself.
+    pub(crate) fn may_elect(&self, candidate: LastEntry) -> bool {
+        let inner = self.lock();
+        match inner.stage {
+            Some((_, Stage::Asking(_))) => false,
+            Some((_, Stage::CatchingUp(needed))) => candidate >= needed.max(inner.committed),
+            None => candidate >= inner.committed,
+        }
+    }
+
+    pub(crate) fn note_committed(&self, committed: LastEntry) {
+        let mut inner = self.lock();
+        inner.committed = inner.committed.max(committed);
+    }
+
+    /// Why this node is in quarantine, what it waits for, and what a person can do.
+    pub(crate) fn explain(&self) -> Option<String> {
+        let inner = self.lock();
+        let (doubt, stage) = inner.stage.as_ref()?;
+        let waits_for = match stage {
+            Stage::Asking(silent) if silent.is_empty() => "the other voters".to_owned(),
+            Stage::Asking(silent) => format!("an answer from {}", silent.join(", ")),
+            Stage::CatchingUp(needed) => {
+                format!("a leader to send it entry {}", needed.map_or(0, |needed| needed.index))
+            }
+        };
+        Some(format!(
+            "this node is in quarantine: {doubt}. It waits for {waits_for}. If that never comes, run `troupe \
+             cluster reseed --config FILE` here, or `troupe cluster recover --config FILE` if the cluster has no leader"
+        ))
+    }
+
+    fn enter(&self, next: Stage) {
+        if let Some((_, stage)) = &mut self.lock().stage {
+            *stage = next;
+        }
+    }
+
+    fn end(&self) {
+        self.lock().stage = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::LogId;
+
+    use super::*;
+
+    #[test]
+    fn no_node_helps_a_candidate_that_lacks_an_entry_known_to_be_committed() {
+        let (quarantine, entry) =
+            (Quarantine::default(), |term, index| Some(LogId::new_term_index(term, index)));
+        quarantine.note_committed(entry(2, 9));
+        quarantine.note_committed(entry(1, 3));
+        let candidates = [entry(1, 20), entry(2, 8), entry(2, 9), entry(3, 10)];
+        assert_eq!(candidates.map(|candidate| quarantine.may_elect(candidate)), [false, false, true, true]);
+    }
+}

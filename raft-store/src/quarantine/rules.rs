@@ -1,0 +1,83 @@
+//! Decides whether the answers of the other voters cover all that this node may have forgotten. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use openraft::alias::VoteOf;
+
+use super::LastEntry;
+use crate::types::TypeConfig;
+
+/// What another node has.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Answer {
+    pub vote: VoteOf<TypeConfig>,
+    pub last: LastEntry,
+    /// False if that node is in quarantine, too.
+    pub is_sound: bool,
+}
+
+/// This node has voted in no later term, and has helped to commit no later entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Bound {
+    pub term: u64,
+    pub last: LastEntry,
+}
+
+/// None while more answers are needed.
+pub(super) fn bound(me: u64, voters: &BTreeSet<u64>, answers: &BTreeMap<u64, Answer>) -> Option<Bound> {
+    // Nobody knows more than all of them together.
+    let all_answered = voters.iter().all(|id| *id == me || answers.contains_key(id));
+    // Such a majority has a member of every quorum that this node was part of.
+    let sound = voters.iter().filter(|id| answers.get(id).is_some_and(|answer| answer.is_sound));
+    let has_majority = sound.count() > voters.len() / 2;
+    // The leader may still count this node for entries that nobody else has yet.
+    let elected = answers.values().filter(|answer| answer.vote.committed).map(|answer| answer.vote.leader_id);
+    let leader = elected.max_by_key(|leader| leader.term).map(|leader| leader.voted_for);
+    let has_leader = leader.is_none_or(|leader| leader == me || answers.contains_key(&leader));
+    (all_answered || has_majority && has_leader).then(|| Bound {
+        term: answers.values().map(|answer| answer.vote.leader_id.term).max().unwrap_or(0),
+        last: answers.values().map(|answer| answer.last).max().flatten(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::LogId;
+
+    use super::*;
+
+    const ME: u64 = 1;
+
+    /// The bound when these nodes answer. All follow `leader` in term 4, and node N has N entries.
+    fn bound_of(voters: u64, leader: u64, sound: &[u64], unsound: &[u64]) -> Option<u64> {
+        let answer = |id: &u64| {
+            let vote = VoteOf::<TypeConfig>::new_committed(4, leader);
+            (*id, Answer { vote, last: Some(LogId::new_term_index(4, *id)), is_sound: sound.contains(id) })
+        };
+        let found = bound(ME, &(1..=voters).collect(), &sound.iter().chain(unsound).map(answer).collect())?;
+        assert_eq!(found.term, 4);
+        found.last.map(|last| last.index)
+    }
+
+    #[test]
+    fn majority_does_not_count_this_node_or_others_in_quarantine() {
+        assert_eq!(bound_of(3, 2, &[2], &[]), None);
+        assert_eq!(bound_of(3, 2, &[2, 3], &[]), Some(3));
+        assert_eq!(bound_of(5, 2, &[2, 3], &[4]), None);
+        assert_eq!(bound_of(5, 2, &[2, 3, 4], &[]), Some(4));
+        // Node 9 is a learner.
+        assert_eq!(bound_of(3, 2, &[2, 9], &[]), None);
+    }
+
+    #[test]
+    fn majority_must_include_its_leader() {
+        assert_eq!(bound_of(5, 5, &[2, 3, 4], &[]), None);
+        assert_eq!(bound_of(5, ME, &[2, 3, 4], &[]), Some(4));
+    }
+
+    #[test]
+    fn answers_of_all_voters_are_enough() {
+        assert_eq!(bound_of(3, 2, &[], &[2, 3]), Some(3));
+        assert_eq!(bound_of(2, ME, &[2], &[]), Some(2));
+    }
+}
