@@ -55,7 +55,7 @@ build() {
     # Reuse libraries that the commit has in the same version.
     take_libraries "$target" "$place/target"
     (cd "$place/source" &&
-        CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$place/target cargo build --quiet --locked -p node) >&2
+        CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$place/target cargo build --quiet "${SHARED_BUILD[@]}") >&2
     cp "$place/target/debug/troupe" "$binary.new"
     mv "$binary.new" "$binary"
     rm -rf "$place"

@@ -88,7 +88,7 @@ cache_libraries() { scripts/library-cache.sh keep || say "continuing without cac
 # Used by the tests of upgrades. The status is 3 if the clone lacks this commit.
 RELEASED_STATUS=0
 build_released() {
-    scripts/released-binary.sh c35efc2cc1506ec44ffb6b003d674fc90f920abc || RELEASED_STATUS=$?
+    scripts/released-binary.sh df3c77eb89b8a41a02889fd429e8c2a01cc028fd || RELEASED_STATUS=$?
     [[ $RELEASED_STATUS -eq 0 || $RELEASED_STATUS -eq 3 ]]
 }
 

@@ -9,8 +9,8 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, Share
 
 use super::facts::Facts;
 
-/// Labels whose values are names or bounds, each cluster's own.
-const OPEN: [&str; 3] = ["actor", "le", "node"];
+/// Labels whose values are names or bounds, each cluster's or build's own.
+const OPEN: [&str; 5] = ["actor", "commit", "le", "node", "version"];
 
 /// What `/metrics` answers, and what else a node would count.
 pub fn facts(text: &str) -> Facts {

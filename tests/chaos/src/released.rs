@@ -4,8 +4,12 @@ use std::path::PathBuf;
 
 use crate::binary::script;
 
-/// The first released commit. All later builds must be compatible with it.
+/// Release 0.1. All later builds must open its data.
 pub const FIRST: &str = "c35efc2cc1506ec44ffb6b003d674fc90f920abc";
+/// Release 0.2. All later builds must open its data.
+pub const SECOND: &str = "df3c77eb89b8a41a02889fd429e8c2a01cc028fd";
+/// The release whose nodes must work in one cluster with this build. scripts/test.sh names it, too.
+pub const PREVIOUS: &str = SECOND;
 
 /// Returns the path of the binary. Builds it if necessary (`scripts/released-binary.sh`). The error says why
 /// it is not available.

@@ -15,7 +15,16 @@ const FORGE_TOKEN: &str = "t0ken-of-statuses";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_the_first_release_opens_unchanged_and_its_cluster_continues() {
-    let (dir, stored) = golden::unpacked(&golden::of(released::FIRST));
+    opens_and_continues(released::FIRST).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_the_second_release_opens_unchanged_and_its_cluster_continues() {
+    opens_and_continues(released::SECOND).await;
+}
+
+async fn opens_and_continues(commit: &str) {
+    let (dir, stored) = golden::unpacked(&golden::of(commit));
     let project = Project::kept(dir.path());
     let mut cluster = golden::open(dir, stored.at, &stored.token).await;
     shows_the_same(&cluster, &stored).await;

@@ -1,4 +1,4 @@
-//! Nodes of two builds in one cluster (row 50 of docs/bad-input.md). The nodes are upgraded from the first
+//! Nodes of two builds in one cluster (row 50 of docs/bad-input.md). The nodes are upgraded from the previous
 //! release one at a time under load, and one is downgraded again. At every step all nodes work together,
 //! builds continue in their containers, and no acknowledged submit is lost.
 
@@ -39,7 +39,7 @@ async fn replace(cluster: &mut Cluster, number: usize, binary: Option<PathBuf>) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn submits_survive_a_rolling_upgrade_with_one_downgrade() {
-    let released = released::binary(released::FIRST).unwrap();
+    let released = released::binary(released::PREVIOUS).unwrap();
     let plan = Plan { binary: Some(released.clone()), ..Plan::fake(3) }.patient();
     let mut cluster = Cluster::start_with(&plan).await;
     let submits = Submits::start(&cluster.nodes);
@@ -100,7 +100,7 @@ async fn end_builds(cluster: &Cluster, runs: &[String], containers: &[String]) -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn builds_continue_during_a_rolling_upgrade_with_one_downgrade() {
-    let released = released::binary(released::FIRST).unwrap();
+    let released = released::binary(released::PREVIOUS).unwrap();
     // Long enough for a node to restart on a slow machine.
     let more = "leases = { leader_ms = 90000, node_ms = 60000 }".to_owned();
     let plan = Plan { binary: Some(released.clone()), more, ..Plan::docker(3) }.patient();

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::seen::Seen;
 
 /// Fields that may change: the request, the field, and the reason.
-const MOVES: [(&str, &str, &str); 15] = [
+const MOVES: [(&str, &str, &str); 19] = [
     ("GET /v1/cluster", "leader", "another node may lead after each start"),
     ("GET /v1/cluster", "is_me", "as above"),
     ("GET /v1/cluster", "term", "each election has a new one"),
@@ -20,6 +20,10 @@ const MOVES: [(&str, &str, &str); 15] = [
     ("GET /v1/cluster/members", "silent_ms", "time since the last contact"),
     ("GET /v1/cluster/members", "behind", "changes with the leader's knowledge of the followers"),
     ("GET /v1/nodes", "version", "the version of the build"),
+    ("GET /v1/cluster", "release", "rises once all nodes run this build"),
+    ("GET /v1/nodes", "disk_mib", "the size of this machine's disk"),
+    ("GET /v1/nodes", "attributes", "this machine's kernel and architecture"),
+    ("GET /v1/notifications", "last_error", "its messages are tried again"),
     (PENDING, "tries", "it is tried again"),
     (PENDING, "state", "`expanding` while it is tried"),
     (PENDING, "reason", "why it waits, in words"),

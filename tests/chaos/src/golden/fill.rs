@@ -19,6 +19,12 @@ use crate::{now_millis, until};
 const SNAPSHOT_AFTER: usize = 20_000;
 /// An address where nothing listens.
 const NOWHERE: &str = "http://127.1.35.200:9/api/v4";
+const NODE_SETTINGS: [(&str, &str); 4] = [
+    ("TROUPE_NODE__SLOTS", "64"),
+    ("TROUPE_NODE__POOL", "golden"),
+    ("TROUPE_NODE__ATTRIBUTES", "{ssd=true,rack=7}"),
+    ("TROUPE_NODE__DEVICES", "{null={paths=[\"/dev/null\"]}}"),
+];
 
 /// A filled cluster whose nodes have stopped.
 pub struct Filled {
@@ -42,17 +48,21 @@ struct Fill {
 pub async fn fill() -> Filled {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::create_stopped(&plan(), dir, Network::KEPT).await;
-    cluster.nodes.iter_mut().for_each(|node| node.environment.push(("TROUPE_NODE__SLOTS", "64".into())));
+    for node in &mut cluster.nodes {
+        node.environment.extend(NODE_SETTINGS.map(|(name, value)| (name, value.into())));
+    }
     cluster.start_all();
     let token = until("a node has written the first token", async || cluster.first_token()).await;
     cluster.set_token(&token);
     cluster.settled().await;
+    cluster.agreed().await;
     let mut fill = Fill { cluster, project: Project::new(), deliveries: Vec::new() };
     fill.replace_a_member().await;
     fill.change(Method::POST, "/v1/nodes/node-3/drain", &json!({ "drain": true })).await;
     for round in 1..=2 {
         say(&format!("round {round}"));
         fill.settings(round).await;
+        fill.queue_and_people(round).await;
         fill.what_ends(round).await;
         fill.what_is_lost().await;
         fill.what_stands(round).await;
@@ -134,8 +144,8 @@ impl Fill {
         let demo = json!({ "clone_url": self.project.git.url(), "webhook_secret": SECRET, "token": TOKEN, "statuses": statuses });
         put("/v1/repos/demo", demo).await;
         let url = "https://git.example.com/team/private.git";
-        let private =
-            json!({ "clone_url": url, "webhook_secret": SECRET, "token": "t0ken", "labels": ["linux"] });
+        let private = json!({ "clone_url": url, "webhook_secret": SECRET, "token": "t0ken", "labels": ["linux"],
+                "docker": true, "shares_actions": true, "public_badges": true });
         put(&format!("/v1/repos/private-{round}"), private).await;
         let key = "-----BEGIN OPENSSH PRIVATE KEY-----\nbm90IG9uZQ==\n-----END OPENSSH PRIVATE KEY-----\n";
         let keyed = json!({ "clone_url": "ssh://git@git.example.com/team/keyed.git", "webhook_secret": SECRET,
@@ -154,12 +164,31 @@ impl Fill {
         }
     }
 
+    async fn queue_and_people(&self, round: u32) {
+        let put = async |path: &str, body: Value| self.change(Method::PUT, path, &body).await;
+        put("/v1/repos/demo/secrets/DEPLOY?environment=Production", json!({ "value": "to deploy" })).await;
+        let strict = json!({ "approval": true, "prevent_self_review": true });
+        put(&format!("/v1/repos/demo/environments/strict-{round}"), strict).await;
+        let policy = json!({ "aging_seconds": 60 + round, "cluster": { "starts_per_minute": 1000 },
+            "repos": { "demo": { "weight": 2 } }, "groups": { "others": { "repos": ["private-*"], "open_jobs": 9 } },
+            "labels": { "linux": { "jobs_at_once": 500 } }, "pools": { "golden": { "strategy": "spread" } } });
+        put("/v1/queue/policy", policy).await;
+        put(&format!("/v1/notifications/hook-{round}"), json!({ "url": NOWHERE, "repos": ["demo"] })).await;
+        self.change(Method::POST, "/v1/sign-in-links", &json!({})).await;
+        let particular = json!({ "script": "true", "name": "particular", "require": "ssd", "prefer": ["rack == 7"],
+            "tolerate": ["gpu"], "disk_mib": 1, "devices": { "null": 1 }, "preemptible": true });
+        self.ended(&self.submit(&particular).await, "succeeded").await;
+    }
+
     async fn what_ends(&mut self, round: u32) {
         say("creating runs that finish");
         let node = &self.cluster.nodes[1];
         let commit = self.project.git.commit("ROUND", &format!("{round}\n")).unwrap();
         let delivery = Webhook::push(&commit, &format!("push-{round}")).accepted(node).await;
-        self.ended(&run_of(node, &delivery).await, "succeeded").await;
+        let pushed = run_of(node, &delivery).await;
+        self.ended(&pushed, "succeeded").await;
+        let path = format!("/v1/runs/{pushed}/rerun?job={pushed}.1");
+        self.ended(&text(&self.change(Method::POST, &path, &json!({})).await["id"]), "succeeded").await;
         for (script, outcome) in [("true", "succeeded"), ("exit 3", "failed"), ("sleep 600", "timed_out")] {
             let key = format!("{outcome}-{round}");
             let body = json!({ "script": script, "name": outcome, "timeout_seconds": 2, "cpu_millis": 100 });

@@ -65,6 +65,9 @@ pub async fn requests(node: &Node, deliveries: &[String]) -> Vec<String> {
         "/v1/cluster",
         "/v1/cluster/members",
         "/v1/tokens",
+        "/v1/queue/policy",
+        "/v1/notifications",
+        "/v1/repos/demo/secrets?environment=Production",
     ]
     .into_iter()
     .map(str::to_owned)
@@ -86,6 +89,7 @@ pub async fn requests(node: &Node, deliveries: &[String]) -> Vec<String> {
     for repo in all("/v1/repos").await {
         let name = text(&repo["name"]);
         paths.push(format!("/v1/repos/{name}"));
+        paths.push(format!("/v1/repos/{name}/workflows"));
         for kind in ["secret", "variable", "environment", "cache"] {
             paths.push(format!("/v1/repos/{name}/{kind}s"));
             said.push(format!("{kind} list {name}"));
@@ -95,7 +99,7 @@ pub async fn requests(node: &Node, deliveries: &[String]) -> Vec<String> {
     for run in all("/v1/runs").await {
         let id = text(&run["id"]);
         deliveries.extend(run["delivery"].as_str().map(str::to_owned));
-        paths.push(format!("/v1/runs/{id}"));
+        paths.extend([format!("/v1/runs/{id}"), format!("/v1/runs/{id}/artifacts")]);
         said.push(format!("run show {id} --steps"));
     }
     deliveries.sort();
