@@ -12,6 +12,8 @@ seeds=${2:-1000}
 
 echo "== $kills kills"
 TROUPE_CRASH_KILLS=$kills cargo test -p crash killed:: -- --nocapture
+echo "== alerts, until they fire"
+TROUPE_ALERTS=firing scripts/test.sh -E 'package(chaos) and test(/^health::/)'
 echo "== $((seeds * 10)) histories of the state machine"
 TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain simulation:: -- --nocapture
 echo "== $((seeds * 10)) histories of the scheduler"

@@ -3,11 +3,14 @@
 //!
 //! Must not depend on how people are served (node) or how consensus is reached (raft-store).
 
+pub mod announce;
 pub mod app;
 pub mod attempt;
 pub mod bulk;
+pub mod checkup;
 mod clock;
 pub mod contexts;
+pub mod fitness;
 pub mod gateway;
 pub mod health;
 pub mod isolation;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use addresses::Trust;
-use domain::{ActionSource, ClusterState, Event, is_same_source};
+use domain::{ActionSource, ClusterState, Event, is_same_source, settings};
 use runtimes::Runtimes;
 use sources::{ActionRepository, CloneUrl, Mirrors, is_commit_id};
 use workflow::Remote;
@@ -44,16 +44,27 @@ pub fn shared(state: &ClusterState, mirrors: &Mirrors, event: &Event) -> Vec<Clo
 }
 
 impl Rules {
+    /// Replaces this node's values by those of the cluster.
+    #[must_use]
+    pub fn in_force(&self, state: &ClusterState) -> Self {
+        Self {
+            allowed: state.agreed(&settings::ALLOWED_ACTIONS).unwrap_or_else(|| self.allowed.clone()),
+            commits_only: state.agreed(&settings::COMMITS_ONLY).unwrap_or(self.commits_only),
+            prefer_javascript: state.agreed(&settings::PREFER_JAVASCRIPT).unwrap_or(self.prefer_javascript),
+            ..self.clone()
+        }
+    }
+
     /// The repository of an action, or why it may not be used.
     pub fn repository(&self, of: &Remote, shared: &[CloneUrl]) -> Result<ActionRepository, String> {
         let name = &of.repository;
         if !self.allowed.is_empty() && !self.allowed.iter().any(|pattern| matches(pattern, name)) {
             let allowed = self.allowed.join(", ");
-            return Err(format!("`actions.allowed` of the node's configuration has only {allowed}"));
+            return Err(format!("`actions.allowed` has only {allowed}"));
         }
         if self.commits_only && !is_commit_id(&of.git_ref.to_ascii_lowercase()) {
             return Err(format!(
-                "`actions.commits_only` of the node's configuration asks for a full commit id in place of {:?}",
+                "`actions.commits_only` asks for a full commit id in place of {:?}",
                 of.git_ref
             ));
         }

@@ -3,7 +3,7 @@
 //! Must not depend on configuration files or HTTP. Everything it needs arrives in [`Parts`].
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use copies::ClusterStorage;
@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use ractor::ActorRef;
 use tokio::task::JoinHandle;
 
+use crate::checkup::Checkup;
 use crate::gateway::{self, Gateway, Handler, Outcome, Request, Wire};
 use crate::health::Board;
 use crate::queue::{self, Desk};
@@ -22,6 +23,9 @@ use crate::supervisor::{Child, Message, Policy, Supervisor};
 /// Attempts to tell the cluster that this node is leaving, and the pause between them.
 const TRIES: u32 = 3;
 const AGAIN: Duration = Duration::from_millis(100);
+
+/// Examines this node for the others. Set once the node runs.
+type Examiner = Arc<OnceLock<Box<dyn Fn() -> Checkup + Send + Sync>>>;
 
 pub struct Parts {
     pub replica: SharedReplica,
@@ -54,6 +58,7 @@ pub struct Handle {
     runners: Runners,
     desk: Desk,
     board: Board,
+    examiner: Examiner,
 }
 
 impl std::fmt::Debug for Handle {
@@ -92,7 +97,8 @@ pub async fn start(parts: Parts) -> Result<Handle, StartError> {
     }
     let desk = Desk::default();
     let runners = Runners::new(Arc::clone(&replica), work, runner);
-    let handler = handler(Arc::clone(&replica), desk.clone(), runners.clone());
+    let examiner = Examiner::default();
+    let handler = handler(Arc::clone(&replica), desk.clone(), runners.clone(), Arc::clone(&examiner));
     let (gateway, sessions) = Gateway::new(gateway, Arc::clone(&replica), handler, wire);
     let mut children: Vec<Child> = sessions.into_iter().chain(bulk).collect();
     children.extend(keepers(storage));
@@ -105,7 +111,7 @@ pub async fn start(parts: Parts) -> Result<Handle, StartError> {
     let board = policy.board.clone();
     let (root, over) =
         Supervisor::start(policy, children).await.map_err(|e| StartError { why: e.to_string() })?;
-    Ok(Handle { node, boot, replica: of_handle, root, over, gateway, runners, desk, board })
+    Ok(Handle { node, boot, replica: of_handle, root, over, gateway, runners, desk, board, examiner })
 }
 
 /// The tasks that keep the copies of blobs and of growing logs.
@@ -126,9 +132,10 @@ fn keepers(storage: ClusterStorage) -> [Child; 2] {
     ]
 }
 
-fn handler(replica: SharedReplica, desk: Desk, runners: Runners) -> Handler {
+fn handler(replica: SharedReplica, desk: Desk, runners: Runners, examiner: Examiner) -> Handler {
     Arc::new(move |request| -> BoxFuture<'static, Outcome> {
         let (replica, desk, runners) = (Arc::clone(&replica), desk.clone(), runners.clone());
+        let examiner = Arc::clone(&examiner);
         Box::pin(async move {
             match request {
                 // The gateway handles introductions itself.
@@ -137,6 +144,10 @@ fn handler(replica: SharedReplica, desk: Desk, runners: Runners) -> Handler {
                 Request::CancelAttempt { attempt, fence } => runners.cancel(attempt, fence).await,
                 Request::StartExpansion { delivery, fence } => runners.expand(delivery, fence).await,
                 Request::Absences => desk.absences(&replica),
+                Request::Checkup => {
+                    let examine = examiner.get().ok_or(gateway::Rejection::Unavailable)?;
+                    Ok(gateway::Answer::Checkup(Box::new(examine())))
+                }
                 Request::Heartbeat { node, boot, holdings, slots } => {
                     desk.heartbeat(&replica, node, boot, (holdings, slots))
                 }
@@ -190,6 +201,11 @@ impl Handle {
             runners.empty().await;
             Ok(())
         }
+    }
+
+    /// Lets this node answer [`Request::Checkup`]. Only the first call has an effect.
+    pub fn answer_checkups(&self, examine: impl Fn() -> Checkup + Send + Sync + 'static) {
+        self.examiner.get_or_init(|| Box::new(examine));
     }
 
     /// The status of this node's actors.

@@ -108,6 +108,7 @@ async fn adopted_attempts_keep_their_slots() {
         gateway: gateway::Options::new(ME, name, facts.boot),
         queue: queue::Options { reconcile: Duration::from_millis(20), ..queue::Options::default() },
         runner: runner::Options {
+            fitness: Default::default(),
             storage: support::storage_alone(facts.node, Arc::clone(&copy) as _, dir.path()),
             facts,
             attempts: dir.path().join("attempts"),

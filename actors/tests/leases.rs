@@ -105,6 +105,7 @@ fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> Parts {
             ..queue::Options::default()
         },
         runner: runner::Options {
+            fitness: Default::default(),
             storage: support::storage_alone(ME, replica, dir),
             facts,
             attempts: dir.join("attempts"),

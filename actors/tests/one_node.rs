@@ -55,6 +55,7 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Part
         gateway: gateway::Options::new(ME, name, boot),
         queue: queue::Options { reconcile: Duration::from_millis(20), ..queue::Options::default() },
         runner: runner::Options {
+            fitness: Default::default(),
             storage: support::storage_alone(ME, Arc::clone(copy) as _, dir),
             facts,
             attempts: dir.join("attempts"),

@@ -73,6 +73,7 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, vault: &Vault, pat
             ..queue::Options::default()
         },
         runner: runner::Options {
+            fitness: Default::default(),
             storage: support::storage_alone(ME, Arc::clone(copy) as _, dir),
             facts: facts(ME, "n1"),
             attempts: dir.join("attempts"),

@@ -136,6 +136,7 @@ async fn start_on(
         gateway: gateway::Options::new(node, name, boot),
         queue: queue::Options { reconcile: Duration::from_millis(20), outbox, ..queue::Options::default() },
         runner: runner::Options {
+            fitness: Default::default(),
             facts,
             attempts,
             heartbeat: Duration::from_millis(20),

@@ -276,3 +276,87 @@ tests:
       - expr: count(ALERTS{alertname="TroupeActorRestarting",alertstate="firing"})
         eval_time: 27m
         exp_samples: [{ value: 1 }]
+
+  - name: TroupeStateDiffers
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="state"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeStateDiffers",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeStateDiffers",alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeMemberBehind
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="lag"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeMemberBehind",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeMemberBehind",alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeSettingsDiffer
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="settings"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeSettingsDiffer",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeSettingsDiffer",alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeKeysDiffer
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="keys"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeKeysDiffer",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeKeysDiffer",alertstate="firing"})
+        eval_time: 23m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeDeliveriesStuck
+    interval: 1m
+    input_series:
+      - { series: 'troupe_health_problems{job="troupe",instance="a",check="deliveries"}', values: 0x20 1x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeDeliveriesStuck",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeDeliveriesStuck",alertstate="firing"})
+        eval_time: 27m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeNodeUnfit
+    interval: 1m
+    input_series:
+      - { series: 'troupe_node_fit{job="troupe",instance="a"}', values: 1x20 0x40 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeNodeUnfit",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeNodeUnfit",alertstate="firing"})
+        eval_time: 23m
+        exp_samples: [{ value: 1 }]
+
+  - name: TroupeCaExpiring
+    interval: 1m
+    input_series:
+      - { series: 'troupe_ca_expiry_timestamp_seconds{job="troupe",instance="a"}', values: 1210860x60 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="TroupeCaExpiring",alertstate="firing"}[1h])
+        eval_time: 20m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TroupeCaExpiring",alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{ value: 1 }]

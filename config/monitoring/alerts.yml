@@ -38,6 +38,37 @@ groups:
           summary: "{{ $labels.job }} stops if one more voter fails"
           description: Start or replace the missing voters. `troupe cluster members` lists them.
 
+      - alert: TroupeStateDiffers
+        expr: max by (job) (troupe_health_problems{check="state"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The nodes of {{ $labels.job }} have different states at the same log entry"
+          description: Find the node with `troupe health`, and replace its data with `troupe cluster reseed`.
+
+      - alert: TroupeMemberBehind
+        expr: max by (job) (troupe_health_problems{check="lag"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A member of {{ $labels.job }} does not keep up with the log"
+          description: Find it with `troupe health`, and check its disk and its links.
+
+      - alert: TroupeSettingsDiffer
+        expr: max by (job) (troupe_health_problems{check="settings"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A setting differs between the nodes of {{ $labels.job }}"
+          description: Find it with `troupe health`, and set the same value on all nodes.
+
+      - alert: TroupeKeysDiffer
+        expr: max by (job) (troupe_health_problems{check="keys"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The nodes of {{ $labels.job }} have different keys for secrets"
+          description: Find the node with `troupe health`, and give it the key file of the others.
+
       - alert: TroupeFrequentLeaderChanges
         expr: max by (job) (changes(troupe_raft_term[15m])) > 5
         labels: { severity: warning }
@@ -69,6 +100,14 @@ groups:
         annotations:
           summary: "A job of {{ $labels.job }} has been queued for more than 15 minutes"
           description: See why with `troupe jobs --state queued`.
+
+      - alert: TroupeDeliveriesStuck
+        expr: max by (job) (troupe_health_problems{check="deliveries"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A delivery of {{ $labels.job }} has waited for more than 10 minutes"
+          description: See why with `troupe health`. Usually the git server cannot be reached.
 
       - alert: TroupeStatusesStuck
         expr: troupe_outbox_oldest_seconds > 900 and on (job, instance) troupe_raft_leader == 1
@@ -141,8 +180,25 @@ groups:
 
   - name: troupe-nodes
     rules:
+      - alert: TroupeNodeUnfit
+        expr: troupe_node_fit == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} takes no work because of its disk, its keys or its firewall"
+          description: See why with `troupe health`.
+
+      - alert: TroupeCaExpiring
+        expr: troupe_ca_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The CA's certificate on {{ $labels.instance }} expires within 14 days"
+          description: Replace the CA, as docs/operations.md says.
+
       - alert: TroupeCertificateExpiring
-        expr: troupe_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: >-
+          troupe_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless troupe_certificate_expiry_timestamp_seconds == troupe_ca_expiry_timestamp_seconds
         labels: { severity: warning }
         annotations:
           summary: "The cluster certificate of {{ $labels.instance }} expires within 14 days"

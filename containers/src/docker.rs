@@ -25,7 +25,7 @@ mod whole;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bollard::errors::Error as Bollard;
 use bollard::models::{
@@ -121,8 +121,7 @@ struct Engine {
     user: Option<String>,
     reachable: Option<Vec<Reachable>>,
     engine_capabilities: Vec<String>,
-    /// When the firewall rules are to be set again.
-    guarded: Mutex<Option<Instant>>,
+    guarded: Mutex<Option<guard::LastTry>>,
     /// Whether an image, by its id, has a path.
     paths: Mutex<HashMap<(String, String), bool>>,
 }
@@ -420,12 +419,11 @@ impl Executor for DockerExecutor {
     }
 
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>> {
-        async move {
-            let engine = self.engine()?;
-            engine.guard().await;
-            engine.forget_networks(from).await
-        }
-        .boxed()
+        async move { self.engine()?.forget_networks(from).await }.boxed()
+    }
+
+    fn guard(&self) -> BoxFuture<'_, Result<(), Error>> {
+        async move { self.engine()?.guard().await }.boxed()
     }
 
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {

@@ -197,6 +197,10 @@ pub trait Executor: Send + Sync + 'static {
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>>;
     /// Removes the networks of slots from this number on, unless something still uses them.
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>>;
+    /// Keeps the firewall rules for jobs in place. Cheap unless they are due to be set again.
+    fn guard(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
     /// The names of the images that are here. Tags come before digests, and newer images first.
     fn images(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
         Box::pin(std::future::ready(Ok(Vec::new())))

@@ -95,6 +95,10 @@ async fn answer(
 
 impl Stub {
     fn new(pull_stall: Duration) -> Result<Self> {
+        Self::with(DockerOptions { pull_stall, ..DockerOptions::default() })
+    }
+
+    fn with(options: DockerOptions) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let socket = dir.path().join("docker.sock");
         let listener = UnixListener::bind(&socket)?;
@@ -115,8 +119,7 @@ impl Stub {
             }
         });
         let pull_pauses = [Duration::from_millis(1); 3];
-        let options =
-            DockerOptions { socket: Some(socket), pull_stall, pull_pauses, ..DockerOptions::default() };
+        let options = DockerOptions { socket: Some(socket), pull_pauses, ..options };
         let executor = DockerExecutor::connect_with(NodeId(1), "/nowhere/init".into(), options)?;
         Ok(Self { script, asked, executor: Arc::new(executor), _dir: dir, _server: server })
     }
@@ -472,5 +475,18 @@ async fn images_are_listed_with_the_newest_tags_first() -> Result {
     ];
     stub.says(Method::GET, "/images/json", Say::This(200, serde_json::to_string(&all)?.leak()));
     assert_eq!(stub.executor.images().await?, ["b:1", "a:1", "b@sha256:2", "a@sha256:1"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_job_starts_while_the_firewall_rules_cannot_be_set() -> Result {
+    let stub = Stub::with(DockerOptions { reachable: Some(Vec::new()), ..DockerOptions::default() })?;
+    stub.says(Method::GET, "/images/troupe-empty:1/json", Say::This(200, "{}"));
+    stub.says(Method::POST, "-guard", Say::This(400, r#"{"message":"the host's network is forbidden"}"#));
+    for result in [stub.executor.guard().await, stub.executor.start(spec()).await.map(drop)] {
+        let is_refused = matches!(&result, Err(Error::Machine { why, .. }) if why.contains("is forbidden"));
+        assert!(is_refused, "{result:?}");
+    }
+    assert_eq!(stub.count("/containers/create"), 1, "only the guard's container, and only once");
     Ok(())
 }

@@ -20,7 +20,7 @@ impl ClusterStorage {
     /// the end, with a warning if copies are still missing after `copy_timeout`.
     pub async fn finish(&self, end: AttemptReport) -> Command {
         let Some(mut blobs) = self.output_of(&end) else { return Command::Report(end) };
-        let deadline = Instant::now() + self.parts.copy_timeout;
+        let deadline = Instant::now() + self.copy_timeout();
         let (mut copies, mut failures) = (Vec::new(), BTreeSet::new());
         let log = self.seal_own_log(end.attempt).await.unwrap_or_else(|error| {
             failures.insert(format!("cannot seal the log: {error}"));
@@ -63,8 +63,8 @@ impl ClusterStorage {
         let mut last = Spread::default();
         loop {
             let Ok(spread) = tokio::time::timeout_at(deadline, self.spread(blob)).await else { break };
-            if Replicas::new(&self.parts.replica.state(), self.parts.replicas).survive_a_loss(&spread.places)
-            {
+            let state = self.parts.replica.state();
+            if Replicas::new(&state, self.replicas(&state)).survive_a_loss(&spread.places) {
                 return Spread { failures: Vec::new(), ..spread };
             }
             if !spread.is_transient && !spread.failures.is_empty() {
@@ -76,8 +76,7 @@ impl ClusterStorage {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        last.failures
-            .push(format!("timed out after {:?} (storage.copy_timeout_ms)", self.parts.copy_timeout));
+        last.failures.push(format!("timed out after {:?} (storage.copy_timeout_ms)", self.copy_timeout()));
         last
     }
 

@@ -47,7 +47,7 @@ impl ClusterStorage {
     async fn survey_regularly(&self) -> Infallible {
         let nodes = || {
             let state = self.parts.replica.state();
-            (state.nodes.content_hash(), state.release)
+            (state.nodes.content_hash(), state.settings.content_hash(), state.release)
         };
         loop {
             let before = nodes();
@@ -82,6 +82,7 @@ impl ClusterStorage {
             Ok((storage.health(&state), duties))
         })
         .await?;
+        *crate::lock(&self.activity.surveyed) = health;
         gauge!(STORED_BYTES).set(duties.stored_bytes as f64);
         gauge!(BLOBS, "state" => "replicated")
             .set((health.blobs - health.under_replicated - health.unavailable) as f64);
@@ -112,6 +113,7 @@ impl ClusterStorage {
     }
 
     async fn give_up(&self, surplus: &[Blob]) -> io::Result<()> {
+        let Some(keep) = self.replicas_to_keep(&self.parts.replica.state()) else { return Ok(()) };
         let mut digests = Vec::new();
         for blob in surplus {
             let relies_on_bucket = self.parts.replica.state().places(&blob.digest).contains(&Place::Bucket);
@@ -123,7 +125,7 @@ impl ClusterStorage {
                 Err(error) => return Err(error),
             }
         }
-        self.record(DropCopies { node: self.parts.node, digests, keep: Some(self.parts.replicas) }).await
+        self.record(DropCopies { node: self.parts.node, digests, keep: Some(keep) }).await
     }
 
     async fn spread_fresh(&self) -> Infallible {

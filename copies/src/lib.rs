@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use buckets::Bucket;
-use domain::{Blob, NodeId, Place};
+use domain::{Blob, ClusterState, NodeId, Place, settings};
 use raft_store::replica::SharedReplica;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
@@ -48,9 +48,9 @@ pub struct Parts {
     pub peers: Arc<dyn bulk::Peers>,
     /// If set, blobs are moved there.
     pub bucket: Option<Bucket>,
-    /// Copies of each blob on nodes. At least 1.
+    /// This node's `storage.replicas`. At least 1.
     pub replicas: u8,
-    /// How long the end of an attempt waits for the copies of its output.
+    /// This node's `storage.copy_timeout_ms`.
     pub copy_timeout: Duration,
 }
 
@@ -76,6 +76,7 @@ struct Activity {
     beyond_repair: Mutex<BTreeSet<Blob>>,
     /// Copies that a read found damaged or missing.
     bad: Inbox<(Blob, Place)>,
+    surveyed: Mutex<Health>,
 }
 
 /// Work for a background task, each item once.
@@ -117,6 +118,31 @@ impl ClusterStorage {
     #[must_use]
     pub fn parts(&self) -> &Parts {
         &self.parts
+    }
+
+    /// How many copies each blob should have on nodes.
+    #[must_use]
+    pub fn replicas(&self, state: &ClusterState) -> u8 {
+        state.agreed(&settings::REPLICAS).map_or(self.parts.replicas, |agreed| agreed as u8)
+    }
+
+    /// How many copies must remain when this node gives up its own. None if it may give up none.
+    fn replicas_to_keep(&self, state: &ClusterState) -> Option<u8> {
+        let may_delete =
+            state.may_delete_by(&settings::REPLICAS) && !state.deviates(self.parts.node, &settings::BUCKET);
+        may_delete.then(|| self.parts.replicas.max(state.largest(&settings::REPLICAS) as u8))
+    }
+
+    /// How long the end of an attempt waits for the copies of its output.
+    fn copy_timeout(&self) -> Duration {
+        let agreed = self.parts.replica.state().agreed(&settings::COPY_TIMEOUT_MS);
+        agreed.map_or(self.parts.copy_timeout, Duration::from_millis)
+    }
+
+    /// The result of the last survey, which is some seconds old.
+    #[must_use]
+    pub fn surveyed_health(&self) -> Health {
+        *lock(&self.activity.surveyed)
     }
 
     fn here(&self) -> Place {

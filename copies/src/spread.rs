@@ -73,7 +73,7 @@ impl ClusterStorage {
     /// Empty if the places are enough.
     fn candidates(&self, blob: Blob, places: &[Place], asked: &[NodeId]) -> Vec<NodeId> {
         let state = self.parts.replica.state();
-        let replicas = Replicas::new(&state, self.parts.replicas);
+        let replicas = Replicas::new(&state, self.replicas(&state));
         if replicas.are_enough(places) {
             return Vec::new();
         }

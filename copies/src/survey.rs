@@ -50,7 +50,7 @@ fn blobs(state: &ClusterState) -> impl Iterator<Item = (Blob, &[Place])> {
 impl ClusterStorage {
     #[must_use]
     pub fn health(&self, state: &ClusterState) -> Health {
-        let (replicas, mut health) = (Replicas::new(state, self.parts.replicas), Health::default());
+        let (replicas, mut health) = (Replicas::new(state, self.replicas(state)), Health::default());
         for (_, Copies { size, places, .. }) in state.copies.iter().filter(|(_, copies)| !*copies.forgotten) {
             let is_available = places.iter().any(|place| state.is_live(*place));
             health.blobs += 1;
@@ -68,7 +68,7 @@ impl ClusterStorage {
 
     #[must_use]
     pub fn at_risk(&self, state: &ClusterState, node: NodeId) -> AtRisk {
-        let (replicas, own) = (Replicas::new(state, self.parts.replicas), Place::Node(node));
+        let (replicas, own) = (Replicas::new(state, self.replicas(state)), Place::Node(node));
         let is_other = |place: &Place| *place != own && state.is_live(*place);
         let only_there = |blob: Blob, made_on: Option<NodeId>| match state.copies.get(&blob.digest) {
             Some(copies) => copies.places.contains(&own) && !copies.places.iter().any(is_other),
@@ -101,12 +101,12 @@ impl ClusterStorage {
 
     /// Whether second nodes copy growing logs.
     pub(crate) fn copies_logs(&self) -> bool {
-        self.parts.replicas > 1 || self.parts.bucket.is_some()
+        self.replicas(&self.parts.replica.state()) > 1 || self.parts.bucket.is_some()
     }
 
     /// Takes out of `garbage` what this node must keep: its listed copies, and any blob that has too few.
     pub fn spare_used(&self, state: &ClusterState, garbage: &mut BTreeSet<Digest>) {
-        let replicas = Replicas::new(state, self.parts.replicas);
+        let replicas = Replicas::new(state, self.replicas(state));
         for blob in state.used_blobs() {
             let places = state.places(&blob.digest);
             if places.contains(&self.here()) || !replicas.are_enough(places) {
@@ -116,7 +116,8 @@ impl ClusterStorage {
     }
 
     pub(crate) fn duties(&self, state: &ClusterState) -> Duties {
-        let (replicas, mut duties) = (Replicas::new(state, self.parts.replicas), Duties::default());
+        let (replicas, mut duties) = (Replicas::new(state, self.replicas(state)), Duties::default());
+        let kept = self.replicas_to_keep(state).map(|keep| Replicas::new(state, keep));
         for (blob, places) in blobs(state) {
             let first = places.iter().copied().find(|place| state.is_live(*place));
             if !places.contains(&self.here()) {
@@ -126,7 +127,7 @@ impl ClusterStorage {
             duties.stored_bytes += blob.size;
             if self.lacks_copies(&replicas, places) {
                 duties.spread.extend((first == Some(self.here())).then_some(blob));
-            } else if replicas.surplus(&blob.digest, places) == Some(self.parts.node) {
+            } else if kept.and_then(|kept| kept.surplus(&blob.digest, places)) == Some(self.parts.node) {
                 duties.surplus.push(blob);
             }
         }

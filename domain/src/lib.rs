@@ -33,6 +33,7 @@ mod reply;
 mod resources;
 mod retry;
 mod sealed;
+pub mod settings;
 mod sharing;
 mod spec;
 mod split;
@@ -46,10 +47,11 @@ mod trigger;
 pub use action::{ActionSource, Hook, PinnedAction, Program, Runtime};
 pub use added::{Added, FIRST_FORMAT, FORMAT, in_version, write_format};
 pub use apply::{
-    AddCopies, AnnounceContents, AnnounceKeys, AnnounceTraits, CancelDelivery, CloseSession, DeleteArtifact,
-    DropCopies, EndReservation, ExpireArtifacts, FinishAttempt, ForgetLostOutput, FreeSlot, Hold,
-    LaterCommand, LostOutput, OpenSession, PutArtifact, PutEnvironmentSecret, PutPolicy, PutRule,
-    RaiseRelease, RemoveEnvironmentSecret, RemoveRule, ReportNotification, RerunJobs, RerunScope, Reseal,
+    AddCopies, AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings, AnnounceTraits,
+    CancelDelivery, CloseSession, DeleteArtifact, DropCopies, EndReservation, ExpireArtifacts, FinishAttempt,
+    ForgetLostOutput, FreeSlot, Hold, LaterCommand, LostOutput, OpenSession, PutArtifact,
+    PutEnvironmentSecret, PutPolicy, PutRule, RaiseRelease, RecordBackup, RefusedStatus,
+    RemoveEnvironmentSecret, RemoveRule, ReportNotification, ReportStatus, RerunJobs, RerunScope, Reseal,
     ResealRule, Reserve, SealLogs, SendResult, Session, is_same_source,
 };
 pub use authority::{Asker, Authority, Denial};
@@ -69,7 +71,7 @@ pub use member::{Admission, JoinToken, JoinUse, RemovedNode};
 pub use notification::{LatestResult, Notification, NotificationId, Rule, RuleRecord, Series, Target};
 pub use plan::{Plan, Planner};
 #[cfg(feature = "test-faults")]
-pub use planted::plant as plant_bugs;
+pub use planted::{plant as plant_bugs, plant_divergence};
 pub use query::JobCounts;
 pub use queue::{
     Account, Allowance, Amount, Contents, Count, DEFAULT_POOL, Explanation, Expression, ExpressionError,

@@ -162,6 +162,14 @@ macro_rules! tables {
             reservations: Reservation($crate::JobId => $crate::NodeId),
             /// Placed and running jobs that must stop, each with the job that it makes room for.
             preempted: Preempted($crate::JobId => $crate::JobId),
+            /// The values that nodes have in their configurations for settings of the whole cluster.
+            announced_settings: AnnouncedSettings($crate::NodeId => ::std::sync::Arc<$crate::settings::Values>),
+            /// The last value of each such setting that all voters had.
+            settings: Setting(::std::sync::Arc<str> => $crate::settings::Value),
+            /// Repositories whose forge refused their last commit status.
+            refused_statuses: RefusedStatus($crate::RepoId => $crate::RefusedStatus),
+            /// When a node last sent a whole backup.
+            last_backup: LastBackup(() => $crate::Timestamp),
         }
     };
 }

@@ -19,5 +19,6 @@ mod reports;
 mod reruns;
 mod scheduling;
 mod sessions;
+mod settings;
 mod simulation;
 mod support;

@@ -71,12 +71,16 @@ pub enum Bug {
     ExhaustMemory,
     /// The decision of a job recurses without end.
     OverflowStack,
+    /// The state stores variables without their values, so it differs from that of nodes without this bug.
+    DivergingState,
 }
 
 /// Switches on the bugs in the state machine. Call this before it applies anything.
 pub fn plant() {
     #[cfg(feature = "test-faults")]
     domain::plant_bugs(is(Bug::NoFenceCheck), is(Bug::DoubleReport));
+    #[cfg(feature = "test-faults")]
+    domain::plant_divergence(is(Bug::DivergingState));
 }
 
 /// The lease as the node counts it.
@@ -173,7 +177,7 @@ mod planted {
         ("cleaned", Point::Cleaned),
     ];
 
-    const BUGS: [(&str, Bug); 7] = [
+    const BUGS: [(&str, Bug); 8] = [
         ("no-fence-check", Bug::NoFenceCheck),
         ("lease-too-long", Bug::LeaseTooLong),
         ("adopt-by-name", Bug::AdoptByName),
@@ -181,6 +185,7 @@ mod planted {
         ("reap-the-living", Bug::ReapTheLiving),
         ("exhaust-memory", Bug::ExhaustMemory),
         ("overflow-stack", Bug::OverflowStack),
+        ("diverging-state", Bug::DivergingState),
     ];
 
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]

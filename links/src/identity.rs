@@ -45,13 +45,27 @@ pub struct Identity {
     loaded: Arc<RwLock<Loaded>>,
 }
 
+/// When the certificates of a node expire.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Expiry {
+    pub own: SystemTime,
+    /// The earliest end in the CA's file. A node does not start with an expired certificate there.
+    pub ca: SystemTime,
+}
+
+impl Expiry {
+    #[must_use]
+    pub fn earliest(self) -> SystemTime {
+        self.own.min(self.ca)
+    }
+}
+
 #[derive(Debug, Clone)]
 struct Loaded {
     server: Arc<ServerConfig>,
     /// TLS settings for clients without a certificate.
     strangers: Arc<ServerConfig>,
-    /// When the certificate expires.
-    expires: SystemTime,
+    expiry: Expiry,
     /// The state of the files just before they were read.
     stamp: Stamp,
     /// The fingerprint of the CA certificate that issued this node's certificate.
@@ -102,8 +116,8 @@ impl Identity {
     }
 
     #[must_use]
-    pub fn expires(&self) -> SystemTime {
-        self.loaded().expires
+    pub fn expiry(&self) -> Expiry {
+        self.loaded().expiry
     }
 
     /// Checks the files at intervals of `every` until `stop`. Changed files are loaded once they look the
@@ -146,7 +160,12 @@ impl Renewable for Identity {
 
     fn in_use(&self) -> (Stamp, SystemTime) {
         let loaded = self.loaded();
-        (loaded.stamp.clone(), loaded.expires)
+        (loaded.stamp.clone(), loaded.expiry.earliest())
+    }
+
+    fn expiring(&self) -> (&'static str, &Path) {
+        let Expiry { own, ca } = self.expiry();
+        if ca < own { ("the CA's certificate", &self.files.ca) } else { (Self::NAME, &self.files.cert) }
     }
 
     fn renew(&self) -> Result<(), Error> {
@@ -158,15 +177,17 @@ fn load(files: &Files, spoken: Spoken) -> Result<(PeerName, Loaded), Error> {
     let stamp = Stamp::of(&files.paths());
     let chain = certificates(&files.cert)?;
     let leaf = chain.first().ok_or_else(|| bad(&files.cert, "holds no certificate"))?;
-    let expires = check_validity(&files.cert, leaf)?;
+    let own = check_validity(&files.cert, leaf)?;
     let name = PeerName::of_certificate(leaf)
         .ok_or_else(|| bad(&files.cert, "contains no node name (issue one with `troupe ca issue`)"))?;
     let mut roots = RootCertStore::empty();
     let authorities = certificates(&files.ca)?;
+    let mut ends = Vec::new();
     for ca in &authorities {
-        check_validity(&files.ca, ca)?;
+        ends.push(check_validity(&files.ca, ca)?);
         roots.add(ca.clone()).map_err(|e| bad(&files.ca, e))?;
     }
+    let ca = ends.into_iter().min().ok_or_else(|| bad(&files.ca, "holds no certificate"))?;
     let roots = Arc::new(roots);
     let key = private_key(&files.key)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -182,7 +203,7 @@ fn load(files: &Files, spoken: Spoken) -> Result<(PeerName, Loaded), Error> {
     let loaded = Loaded {
         server: make.server(verifier)?,
         strangers: make.strangers(&authority)?,
-        expires,
+        expiry: Expiry { own, ca },
         stamp,
         ca_fingerprint: ca::fingerprint(&authority),
         clients,

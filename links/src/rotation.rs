@@ -45,6 +45,11 @@ pub(crate) trait Renewable: Clone + Send + Sync + 'static {
     /// The state of the files when they were loaded, and when the certificate expires.
     fn in_use(&self) -> (Stamp, SystemTime);
 
+    /// What the log calls the certificate that expires first, and its file.
+    fn expiring(&self) -> (&'static str, &Path) {
+        (Self::NAME, self.paths()[0])
+    }
+
     /// Loads the files. After an error, the old certificate stays in use.
     fn renew(&self) -> Result<(), Error>;
 }
@@ -106,11 +111,12 @@ fn days_left(certificate: &impl Renewable) -> u64 {
 }
 
 fn warn<C: Renewable>(certificate: &C) {
-    let path = certificate.paths()[0].display();
+    let (name, path) = certificate.expiring();
+    let path = path.display();
     if time_left(certificate).is_zero() {
-        tracing::error!(%path, "{} has expired, so new connections fail; replace it", C::NAME);
+        tracing::error!(%path, "{name} has expired, so new connections fail; replace it");
     } else {
         let days = days_left(certificate);
-        tracing::warn!(%path, days, "{} expires soon; replace it (docs/operations.md, Certificates)", C::NAME);
+        tracing::warn!(%path, days, "{name} expires soon; replace it (docs/operations.md, Certificates)");
     }
 }

@@ -58,7 +58,7 @@ impl Node {
     /// Waits until the node uses the certificate that expires at this time.
     async fn uses(&self, end: SystemTime) -> Result {
         let check = async {
-            while self.identity.expires() != end {
+            while self.identity.expiry().own != end {
                 tokio::task::yield_now().await;
             }
         };
@@ -76,7 +76,7 @@ fn issue(dir: &Path, ca: &str, node: &str, days: i64) -> Result<Files> {
 }
 
 fn end_of(files: &Files) -> Result<SystemTime> {
-    Ok(Identity::load(files.clone())?.expires())
+    Ok(Identity::load(files.clone())?.expiry().own)
 }
 
 /// Replaces a file as an operator would: writes a new file beside it and renames it.
@@ -199,7 +199,7 @@ async fn ca_is_replaced_without_a_failed_link() -> Result {
 async fn the_end_of_the_certificate_is_known() -> Result {
     let dir = tempfile::tempdir()?;
     let identity = Identity::load(issue(dir.path(), "ca", "a", 30)?)?;
-    let days = identity.expires().duration_since(SystemTime::now())?.as_secs_f64() / 86_400.0;
+    let days = identity.expiry().own.duration_since(SystemTime::now())?.as_secs_f64() / 86_400.0;
     assert!((29.9..=30.0).contains(&days), "{days}");
     Ok(())
 }

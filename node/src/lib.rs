@@ -6,6 +6,7 @@ pub mod api;
 mod backup;
 pub mod cli;
 pub mod config;
+mod health;
 mod http;
 mod open_files;
 pub mod server;

@@ -20,8 +20,10 @@ use vault::Vault;
 
 use crate::api::Api;
 use crate::config::{Config, Mail, OnStop};
+use crate::health::{Examined, Monitor};
 use crate::http::Routes;
-use crate::{telemetry, tree};
+use crate::telemetry;
+use crate::tree::{self, Tree};
 
 /// How long running requests may take when the node stops.
 const GRACE: Duration = Duration::from_secs(5);
@@ -213,7 +215,20 @@ impl Server {
             vault: vault.clone(),
             notify: notify.clone(),
         };
-        let (actors, storage) = Box::pin(tree::start(config, &store, context, program)).await?;
+        let Tree { actors, storage, fitness, guard } =
+            Box::pin(tree::start(config, &store, context, program)).await?;
+        let own = Examined {
+            node,
+            store: store.clone(),
+            fitness,
+            actors: actors.board().clone(),
+            identity: identity.clone(),
+            https: https.clone(),
+        };
+        let health = Monitor::new(own.clone(), actors.gateway().clone(), storage.clone());
+        actors.answer_checkups(move || own.checkup());
+        tasks.spawn(shutdown.child_token().run_until_cancelled_owned(guard));
+        tasks.spawn(shutdown.child_token().run_until_cancelled_owned(health.clone().run()));
         let api = Api {
             store: store.clone(),
             http: config.http.clone(),
@@ -223,6 +238,7 @@ impl Server {
             queue: config.queue.clone(),
             storage,
             actors: actors.board().clone(),
+            health,
             gateway: actors.gateway().clone(),
             runners: actors.runners().clone(),
             identity: identity.clone(),
@@ -270,8 +286,10 @@ impl Server {
     ) -> Result<(), Error> {
         let listener = bind("metrics.listen", listen).await?;
         let (links, identity, https) = (Arc::clone(&self.links), self.identity.clone(), self.https.clone());
+        let store = self.store.clone();
         let collect = move || {
-            telemetry::record_links(&links(), identity.expires());
+            store.record_leadership();
+            telemetry::record_links(&links(), identity.expiry());
             https.iter().for_each(crate::http::tls::record_expiry);
         };
         self.tasks.spawn(telemetry::serve(listener, handle, collect, self.shutdown.clone()));
@@ -378,7 +396,7 @@ fn vault(config: &Config) -> Result<Vault, Error> {
     Ok(Vault::read(file)?)
 }
 
-/// Watches the key file for changes and tells the cluster which keys this node has. Notify the returned
+/// Watches the key file for changes and tells the cluster which keys and settings this node has. Notify the returned
 /// handle to read the file at once.
 fn keep_keys(
     config: &Config,
@@ -393,8 +411,9 @@ fn keep_keys(
         let (vault, reload, stop) = (vault.clone(), Arc::clone(&reload), shutdown.child_token());
         tasks.spawn(async move { vault.watch(&file, FILE_CHECK_INTERVAL, &reload, &stop).await });
     }
-    let (vault, store, stop) = (vault.clone(), store.clone(), shutdown.child_token());
-    tasks.spawn(async move { actors::keys::announce(&vault, &store, node, &stop).await });
+    let (vault, store, settings) = (vault.clone(), store.clone(), Arc::new(config.shared_settings()));
+    let announce = async move { actors::announce::keep_announced(&vault, settings, &store, node).await };
+    tasks.spawn(shutdown.child_token().run_until_cancelled_owned(announce));
     reload
 }
 

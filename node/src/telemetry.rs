@@ -24,8 +24,9 @@ pub const HTTP_REFUSED: &str = "troupe_http_connections_refused_total";
 pub const BUILD_INFO: &str = "troupe_build_info";
 pub const WEBHOOKS: &str = "troupe_webhooks_total";
 pub const LINKS: &str = "troupe_links_total";
-/// When this node's certificate expires, in seconds since 1970.
+/// When this node's certificate or that of its CA expires, whichever comes first, in seconds since 1970.
 pub const CERTIFICATE_EXPIRY: &str = "troupe_certificate_expiry_timestamp_seconds";
+pub const CA_EXPIRY: &str = "troupe_ca_expiry_timestamp_seconds";
 
 /// In seconds: from a sync on a fast disk to a whole job.
 const BUCKETS: [f64; 22] = [
@@ -120,7 +121,15 @@ pub fn describe() {
     describe_gauge!(BUILD_INFO, "Always 1; the labels say which build runs: version and commit.");
     describe_counter!(WEBHOOKS, "Webhooks by forge and outcome.");
     describe_counter!(LINKS, "Connections from other nodes by outcome.");
-    describe_gauge!(CERTIFICATE_EXPIRY, "When this node's certificate expires, in seconds since 1970.");
+    describe_gauge!(
+        CERTIFICATE_EXPIRY,
+        "When this node's certificate or that of its CA expires, whichever comes first, in seconds since 1970."
+    );
+    describe_gauge!(
+        CA_EXPIRY,
+        "When the first certificate in this node's cluster.ca expires, in seconds since 1970."
+    );
+    crate::health::describe_metrics();
     raft_store::describe_metrics();
     actors::metrics::describe();
     copies::metrics::describe();
@@ -134,11 +143,12 @@ pub fn render(handle: &PrometheusHandle) -> String {
     handle.render()
 }
 
-/// Records the connections to the cluster port by outcome, and when this node's certificate expires. The
+/// Records the connections to the cluster port by outcome, and when this node's certificates expire. The
 /// crate links counts them itself and does not depend on metrics.
-pub fn record_links(links: &links::Counters, expires: SystemTime) {
-    let expires = expires.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    gauge!(CERTIFICATE_EXPIRY).set(expires.as_secs_f64());
+pub fn record_links(links: &links::Counters, expiry: links::Expiry) {
+    for (name, time) in [(CERTIFICATE_EXPIRY, expiry.earliest()), (CA_EXPIRY, expiry.ca)] {
+        gauge!(name).set(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
+    }
     let outcomes = [
         ("accepted", links.accepted),
         ("refused", links.refused),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use actors::app::App;
 use actors::attempt::{self, Containers};
+use actors::fitness::Fitness;
 use actors::isolation::Isolation;
 use actors::published::{Published, Rules};
 use actors::replica::SharedReplica;
@@ -21,6 +22,7 @@ use containers::init_binary;
 use containers::{DockerExecutor, DockerOptions, Executor, FakeExecutor, Reachable};
 use copies::ClusterStorage;
 use domain::{BootId, Capacity, NodeFacts, NodeId, NodeName, NodeTraits, Resources};
+use futures::future::BoxFuture;
 use links::{Dialer, Link};
 use raft_store::Store;
 use runtimes::Runtimes;
@@ -33,6 +35,7 @@ use tokio::sync::mpsc;
 use vault::{SigningKey, Vault};
 
 use crate::config::{self, Config};
+use crate::health::obstacles;
 
 /// Limit for one git command, including the fetch of a large repository.
 const GIT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -78,12 +81,21 @@ pub(crate) struct NodeContext {
     pub(crate) notify: notify::Settings,
 }
 
+/// The running actors, and what the rest of the node shares with them.
+pub(crate) struct Tree {
+    pub(crate) actors: Handle,
+    pub(crate) storage: ClusterStorage,
+    pub(crate) fitness: Fitness,
+    /// Keeps the firewall rules for jobs in place while it runs.
+    pub(crate) guard: BoxFuture<'static, ()>,
+}
+
 pub(crate) async fn start(
     config: &Config,
     store: &Store,
     context: NodeContext,
     program: &Path,
-) -> Result<(Handle, ClusterStorage), Error> {
+) -> Result<Tree, Error> {
     let NodeContext { node, name, cluster_addr, http_addr, dialer, actors, bulk, vault, notify } = context;
     let replica: SharedReplica = Arc::new(store.clone());
     // Docker mounts directories only by absolute path.
@@ -99,6 +111,8 @@ pub(crate) async fn start(
         }
         config::Executor::Fake => Arc::new(FakeExecutor::new(init)),
     };
+    let guarded = (config.node.slots > 0).then(|| Arc::clone(&executor));
+    let (fitness, guard) = obstacles::watch(node, store.clone(), vault.clone(), guarded);
     let work = Containers::new(
         attempt_options(config, node, name.clone(), attempts.clone()),
         storage.clone(),
@@ -142,6 +156,7 @@ pub(crate) async fn start(
         runner: runner::Options {
             facts,
             traits: Arc::new(traits(&config.node, &attempts)?),
+            fitness: fitness.clone(),
             attempts,
             heartbeat: heartbeat(config),
             first_lease: lease,
@@ -152,7 +167,7 @@ pub(crate) async fn start(
         policy: Policy::default(),
     })
     .await?;
-    Ok((handle, storage))
+    Ok(Tree { actors: handle, storage, fitness, guard: Box::pin(guard) })
 }
 
 fn storage(

@@ -11,6 +11,7 @@ mod bad_sources;
 mod bench;
 mod caches;
 mod cli;
+mod cli_addresses;
 mod cli_artifacts;
 mod cli_backup;
 mod cli_cluster;

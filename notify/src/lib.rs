@@ -76,6 +76,13 @@ impl Default for Settings {
 const NO_MAILER: &str = "this node has no mail server; set mail.url and mail.from on all nodes";
 
 impl Settings {
+    /// Replaces this node's public URL by the cluster's, if that has one.
+    #[must_use]
+    pub fn in_force(&self, state: &domain::ClusterState) -> Self {
+        let agreed = state.agreed(&domain::settings::PUBLIC_URL).filter(|url| !url.is_empty());
+        Self { base_url: agreed.unwrap_or_else(|| self.base_url.clone()), ..self.clone() }
+    }
+
     /// Checks the URL and secret of a webhook, and seals them for the rule with this name.
     pub fn webhook_target(&self, rule: &str, url: &str, secret: &str) -> Result<Target, Error> {
         let (url, secret) = (webhook::parse_url(url)?, secret.trim());

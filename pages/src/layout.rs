@@ -2,6 +2,7 @@
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use crate::Status;
 use crate::assets::{self, Asset};
 
 /// An entry of the main navigation.
@@ -32,6 +33,31 @@ pub struct Viewer {
     pub csrf: String,
     /// Origins of the nodes that the browser may move to when this one stops answering.
     pub peers: Vec<String>,
+    pub health: Banner,
+}
+
+/// The health of the cluster, at the top of every page.
+#[derive(Debug, Clone)]
+pub struct Banner {
+    pub status: Status,
+    pub summary: String,
+    /// The most severe problem and what to do about it. None if the cluster is well.
+    pub problem: Option<(String, String)>,
+}
+
+impl Banner {
+    fn render(&self) -> Markup {
+        html! {
+            @if let Some((problem, advice)) = &self.problem {
+                p #health.notice.(self.status.class()) {
+                    span { strong { (self.summary) ": " } (problem) "." br; "To do: " (advice) "." }
+                    a href="/cluster#findings" { "All findings" }
+                }
+            } @else {
+                p #health.well.(self.status.class()) { a href="/cluster#findings" { (self.summary) } }
+            }
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -80,7 +106,10 @@ impl Page {
                         @if let Some(viewer) = viewer { (self.navigation(viewer)) }
                         p #connection role="status" {}
                     }
-                    main #main data-live[self.is_live] { (self.body) }
+                    main #main data-live[self.is_live] {
+                        @if let Some(viewer) = viewer { (viewer.health.render()) }
+                        (self.body)
+                    }
                 }
             }
         }

@@ -14,5 +14,5 @@ mod status;
 pub mod text;
 pub mod widgets;
 
-pub use layout::{Page, Section, Viewer};
+pub use layout::{Banner, Page, Section, Viewer};
 pub use status::Status;

@@ -7,6 +7,7 @@ pub mod backup;
 mod birth;
 mod bootstrap;
 mod changes;
+mod checkpoints;
 mod client;
 pub mod clock;
 mod connection;
@@ -44,6 +45,7 @@ mod wire;
 pub use asked::Bearer;
 pub use bootstrap::TOKEN_FILE;
 pub use changes::Changes;
+pub use checkpoints::StateHashes;
 pub use client::{Client, ClientOptions, NodeStanding};
 pub use log::{Doubt, LogSizes, LogStore};
 pub use members::{

@@ -2,7 +2,7 @@
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge};
 
-use crate::store::Status;
+use crate::store::{Status, Store};
 
 /// Histogram: seconds from the append of log entries until they are synced on this node's disk.
 pub(crate) const APPEND_SECONDS: &str = "troupe_raft_append_seconds";
@@ -65,7 +65,7 @@ pub fn describe() {
         "Bytes that can still be written to the disk of the data directory"
     );
     describe_gauge!(TERM, "Raft's term, as this node knows it");
-    describe_gauge!(LEADER, "1 on the node that leads, 0 on the others");
+    describe_gauge!(LEADER, "1 on the node that leads a majority, 0 on the others");
     describe_gauge!(VOTERS, "Members that vote, as this node knows them");
     describe_gauge!(VOTER, "1 on the nodes that vote, 0 on the others");
     describe_gauge!(LAST_LOG, "Index of the last entry in this node's log");
@@ -75,13 +75,19 @@ pub fn describe() {
 
 pub(crate) fn record(status: &Status, me: domain::NodeId) {
     gauge!(TERM).set(number(status.leadership.term));
-    gauge!(LEADER).set(f64::from(u8::from(status.leadership.is_me)));
     gauge!(VOTERS).set(number(status.voters.len() as u64));
     gauge!(VOTER).set(f64::from(u8::from(status.voters.contains(&me))));
     gauge!(LAST_LOG).set(number(status.last_log));
     gauge!(APPLIED).set(number(status.applied));
     for (node, lag) in &status.lag {
         gauge!(LAG, "node" => node.to_string()).set(number(*lag));
+    }
+}
+
+impl Store {
+    /// Call this before metrics are read. Raft reports no change when a leader loses its majority.
+    pub fn record_leadership(&self) {
+        gauge!(LEADER).set(f64::from(u8::from(self.leads())));
     }
 }
 

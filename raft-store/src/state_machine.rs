@@ -18,6 +18,7 @@ use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
 use tokio::sync::{broadcast, watch};
 
 use crate::changes::Ring;
+use crate::checkpoints::{Checkpoints, StateHashes};
 use crate::disk::{SharedDisk, blocking};
 use crate::planted::{self, Bug};
 use crate::snapshot::{Content, SnapshotFile};
@@ -47,6 +48,7 @@ pub struct View {
     index: watch::Sender<LogIndex>,
     effects: broadcast::Sender<(LogIndex, Effect)>,
     changes: Arc<Mutex<Ring>>,
+    checkpoints: Arc<Mutex<Checkpoints>>,
 }
 
 impl View {
@@ -57,6 +59,7 @@ impl View {
             index: watch::Sender::new(0),
             effects: broadcast::Sender::new(EFFECTS_KEPT),
             changes: Arc::default(),
+            checkpoints: Arc::default(),
         }
     }
 
@@ -76,6 +79,18 @@ impl View {
     #[must_use]
     pub fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)> {
         self.effects.subscribe()
+    }
+
+    /// The hashes of the last published state and of a few earlier ones.
+    #[must_use]
+    pub fn hashes(&self) -> StateHashes {
+        let (current, mut hashes) = (self.current(), self.checkpoints().all());
+        hashes.insert(current.index, current.state.hash());
+        hashes
+    }
+
+    fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
+        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn changes(&self) -> MutexGuard<'_, Ring> {
@@ -138,6 +153,7 @@ impl StateMachine {
         self.last_applied = content.meta.last_log_id;
         self.membership = content.meta.last_membership.clone();
         *self.state = content.state.clone();
+        *self.view.checkpoints() = Checkpoints::default();
         if planted::is(Bug::ForgetKeys) {
             (self.state.keys, self.state.key_ages) = Default::default();
         }
@@ -222,6 +238,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             };
             self.last_applied = Some(entry.log_id);
+            if Checkpoints::is_due(index) {
+                self.view.checkpoints().record(index, &self.state);
+            }
             answers.extend(responder.map(|responder| (responder, reply)));
         }
         // Publish before answering, so that a caller who has the answer also sees the change.

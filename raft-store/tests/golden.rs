@@ -66,7 +66,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of names above.
-const COMMANDS: usize = 70;
+const COMMANDS: usize = 74;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -398,6 +398,21 @@ fn commands_of_the_queue() -> Result<Vec<Command>> {
     ])
 }
 
+fn commands_of_health() -> Vec<Command> {
+    let values = [
+        settings::REPLICAS.with(2),
+        settings::COMMITS_ONLY.with(true),
+        settings::BUCKET.with("b".to_owned()),
+        settings::ALLOWED_ACTIONS.with(vec!["a".to_owned()]),
+    ];
+    vec![
+        AnnounceSettings { node: NodeId(1), values: Arc::new(values.into()) }.into(),
+        AdoptSettings { nodes: vec![NodeId(1), NodeId(2)] }.into(),
+        ReportStatus { repo: RepoId(1), refusal: Some("r".to_owned()) }.into(),
+        RecordBackup { node: NodeId(1) }.into(),
+    ]
+}
+
 fn commands_of_repair() -> Vec<Command> {
     vec![domain::ForgetLostOutput.into()]
 }
@@ -493,6 +508,7 @@ fn commands_are_encoded_as_ever() -> Result {
         commands_of_output(),
         commands_of_people()?,
         commands_of_the_queue()?,
+        commands_of_health(),
         commands_of_repair(),
     ]
     .concat()

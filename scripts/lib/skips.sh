@@ -13,6 +13,7 @@ list_skips() {
     skip_unless can_mount "permission to mount a disk" \
         tests/chaos/tests/chaos.rs::cluster_survives_lost_leaders_bad_links_and_a_stopped_engine \
         tests/chaos/tests/copies.rs::disk_that_fills_refuses_the_upload_and_takes_no_copies \
+        tests/chaos/tests/health.rs::node_with_a_full_disk_takes_no_work \
         tests/chaos/tests/space.rs::a_full_disk_refuses_new_work_and_recovers_without_a_restart \
         tests/chaos/tests/space.rs::leader_with_a_nearly_full_disk_hands_over_so_that_new_work_continues
     skip_unless can_open_many_files "a hard limit of 11,240 open files" \

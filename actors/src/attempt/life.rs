@@ -258,7 +258,7 @@ impl Life {
         }
         let (layout, spec) =
             (artifacts::layout(&self.parts, &self.directories), Arc::clone(&self.given.spec));
-        let limits = self.parts.options.artifacts;
+        let limits = self.parts.artifact_limits();
         let select = move || Selection::of_patterns(View::open(layout, None)?, &spec.artifacts, limits);
         let (warnings, contents) = upload.store(select.clone()).await?;
         for warning in warnings {

@@ -28,6 +28,7 @@ mod permit;
 mod plan;
 mod published;
 mod services;
+mod settings;
 mod tap;
 mod token;
 mod toolkit;

@@ -85,10 +85,10 @@ fn start(
         None => create_access(&directories, address(parts))?,
     };
     let limits = Limits {
-        artifact: parts.options.artifacts,
-        artifacts_quota: parts.options.artifacts_quota,
+        artifact: parts.artifact_limits(),
+        artifacts_quota: parts.artifacts_quota(),
         cache_bytes: parts.options.cache.bytes,
-        caches_quota: parts.options.caches_bytes,
+        caches_quota: parts.caches_quota(),
     };
     let scopes = {
         let (parts, event) = (Arc::clone(parts), Arc::clone(&event));

@@ -3,6 +3,8 @@
 use domain::{Absences, AttemptId, BootId, DeliveryId, Fence, Holding, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::checkup::Checkup;
+
 /// Maximum size of an encoded request or reply in bytes. Anything larger uses the bulk link.
 pub const MAX_ENVELOPE_BYTES: usize = 256 * 1024;
 
@@ -35,6 +37,8 @@ pub enum Request {
     },
     /// To the leader: which nodes get no jobs now? Release 0.1 refuses this as malformed.
     Absences,
+    /// Asks a node for its condition. Releases before 0.3 refuse this as malformed.
+    Checkup,
 }
 
 impl Request {
@@ -48,7 +52,8 @@ impl Request {
             | Self::CancelAttempt { .. }
             | Self::StartExpansion { .. }
             | Self::Introduce { .. }
-            | Self::Absences => None,
+            | Self::Absences
+            | Self::Checkup => None,
         }
     }
 }
@@ -75,6 +80,7 @@ pub enum Answer {
         clock_micros: u64,
     },
     Absences(Absences),
+    Checkup(Box<Checkup>),
 }
 
 /// Why a request was refused. Append-only.

@@ -48,7 +48,9 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             _ = tick.tick() => {}
         }
         let state = shared.replica.state();
-        let live: Vec<NodeId> = shared.leases.live().into_iter().collect();
+        // A node that takes no jobs may lack disk space or a key. It expands only if no other one can.
+        let fit = shared.leases.with(|table, now| table.candidates(&state, now));
+        let live: Vec<NodeId> = if fit.is_empty() { shared.leases.live() } else { fit }.into_iter().collect();
         for action in look(&state, &live, &shared.options, &in_flight) {
             match action {
                 Action::Tell { node, delivery, fence } => {

@@ -105,7 +105,7 @@ enum Refused {
 
 /// Requests the missed webhooks of a repository again. Returns how many.
 async fn ask(shared: &Shared, post: &Post, repo: &Repo, turn: &mut Turn) -> Result<usize, Refused> {
-    let options = &shared.options.outbox;
+    let options = shared.outbox();
     let Some(StatusApi { forge, api_url, token }) = &repo.access.status else { return Ok(0) };
     let Some(forge) = Forge::ALL.into_iter().find(|known| known.as_str() == forge) else { return Ok(0) };
     let token = options.vault.open(repo.name.as_str(), Purpose::Statuses, &token.0);

@@ -44,7 +44,7 @@ pub struct Options {
     pub debounce: Duration,
     /// An expansion that takes longer is taken from its node and tried again later.
     pub expansion: Duration,
-    /// Finished runs are deleted after this time. Zero keeps them for ever.
+    /// This node's `queue.retention_hours`. Zero keeps finished runs for ever.
     pub retention: Duration,
     /// How often to look for runs past retention.
     pub retention_every: Duration,
@@ -151,4 +151,11 @@ struct Shared {
     gateway: Gateway,
     options: Options,
     leases: Arc<Leases>,
+}
+
+impl Shared {
+    /// For commit statuses and notifications, with the cluster's public URL.
+    fn outbox(&self) -> notify::Settings {
+        self.options.outbox.in_force(&self.replica.state())
+    }
 }

@@ -1,6 +1,9 @@
 //! Deletes finished runs and artifacts that are past retention.
 
-use domain::{ClusterState, Command, ExpireArtifacts, Timestamp};
+use std::time::Duration;
+
+use domain::settings::RETENTION_HOURS;
+use domain::{ArtifactKey, ClusterState, Command, ExpireArtifacts, RunId, Timestamp};
 use ractor::ActorProcessingErr;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -21,13 +24,21 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             never = faults::near(Point::Retention) => match never {},
             _ = tick.tick() => {}
         }
-        let keep = shared.options.retention.as_millis() as u64;
-        let commands = deletions(&shared.replica.state(), clock::now(), keep);
-        for command in commands {
+        let (state, now) = (shared.replica.state(), clock::now());
+        let keep = retention(&state, shared.options.retention);
+        let runs = keep.map_or_else(Vec::new, |keep| old_runs(&state, now, keep));
+        let (artifacts, hours) = (expired_artifacts(&state, now), keep.map(|keep| keep.as_secs() / 3600));
+        drop(state);
+        let deletions = [
+            ("finished runs", runs.len(), hours, Command::ForgetRuns { runs }),
+            ("expired artifacts", artifacts.len(), None, ExpireArtifacts { artifacts }.into()),
+        ];
+        for (what, count, retention_hours, command) in deletions.into_iter().filter(|deletion| deletion.1 > 0)
+        {
             match stop.run_until_cancelled(shared.replica.propose(command)).await {
-                Some(Ok(_)) => {}
+                Some(Ok(_)) => tracing::info!(count, retention_hours, "retention deleted {what}"),
                 Some(Err(error)) => {
-                    tracing::debug!(%error, "failed to delete old runs or artifacts; trying again")
+                    tracing::warn!(%error, count, "retention may not have deleted {what}; trying again")
                 }
                 None => return Ok(()),
             }
@@ -35,14 +46,18 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
     }
 }
 
-/// Runs are kept for `keep` milliseconds, or for ever if that is 0.
-fn deletions(state: &ClusterState, now: Timestamp, keep: u64) -> Vec<Command> {
-    let is_old =
-        |finished_at: Timestamp| keep > 0 && finished_at.0 > 0 && now.millis_since(finished_at) > keep;
-    let old = state.runs.iter().filter(|(_, run)| is_old(run.finished_at));
-    let runs: Vec<_> = old.map(|(id, _)| *id).take(BATCH).collect();
+/// How long finished runs are kept: the longest time that any member asks for. None if nothing may be deleted.
+fn retention(state: &ClusterState, own: Duration) -> Option<Duration> {
+    let longest = own.max(Duration::from_secs(state.largest(&RETENTION_HOURS).saturating_mul(3600)));
+    (!own.is_zero() && state.may_delete_by(&RETENTION_HOURS)).then_some(longest)
+}
+
+fn old_runs(state: &ClusterState, now: Timestamp, keep: Duration) -> Vec<RunId> {
+    let is_old = |at: Timestamp| at.0 > 0 && u128::from(now.millis_since(at)) > keep.as_millis();
+    state.runs.iter().filter(|(_, run)| is_old(run.finished_at)).map(|(id, _)| *id).take(BATCH).collect()
+}
+
+fn expired_artifacts(state: &ClusterState, now: Timestamp) -> Vec<ArtifactKey> {
     let expired = state.artifacts.iter().filter(|(_, entry)| entry.expires_at.is_some_and(|at| at <= now));
-    let artifacts: Vec<_> = expired.map(|(key, _)| key.clone()).take(BATCH).collect();
-    let forget = (!runs.is_empty()).then_some(Command::ForgetRuns { runs });
-    forget.into_iter().chain((!artifacts.is_empty()).then(|| ExpireArtifacts { artifacts }.into())).collect()
+    expired.map(|(key, _)| key.clone()).take(BATCH).collect()
 }

@@ -373,7 +373,7 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         ..Facts::default()
     };
     let shared = published::shared(state, mirrors, &event);
-    let pins = Pins::new(mirrors.clone(), Arc::clone(&sources.rules), shared);
+    let pins = Pins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
     let around = AtCommit::new(mirrors.clone(), pins, (delivery.repo, at), Arc::clone(&files), event.clone());
     let around = Arc::new(around.with_head(subject::head(&event, source)));
     let only_path = Arc::clone(&delivery.only_path);

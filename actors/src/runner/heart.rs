@@ -143,7 +143,8 @@ async fn beat(runners: &Runners, gateway: &Gateway) -> Beat {
     // Without a lease this node cannot start attempts, so it offers no slots.
     let offers = has_lease();
     let free = usize::from(facts.capacity.slots).saturating_sub(holdings.len()) as u16;
-    let slots = if offers && shared.may_offer_slots() { free } else { 0 };
+    let can_work = shared.may_offer_slots() && shared.options.fitness.obstacles().is_empty();
+    let slots = if offers && can_work { free } else { 0 };
     let request = Request::Heartbeat { node: facts.node, boot: facts.boot, holdings, slots };
     let answer = tokio::select! {
         answer = gateway.call(leader, request) => answer,

@@ -33,6 +33,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::fitness::Fitness;
 use crate::gateway::{Answer, Gateway, Outcome as Reply, Rejection};
 use crate::mailbox::{Address, Directory};
 use crate::replica::SharedReplica;
@@ -53,6 +54,7 @@ pub struct Options {
     pub facts: NodeFacts,
     /// What it announces after that.
     pub traits: Arc<NodeTraits>,
+    pub fitness: Fitness,
     /// Directory with one subdirectory per attempt.
     pub attempts: PathBuf,
     /// Time between two heartbeats to the leader.

@@ -67,6 +67,9 @@ impl Shared {
     /// Why a job that is placed here must not start. A job that has started may go on.
     pub(super) fn mismatch(&self, state: &ClusterState, job: JobId) -> Option<String> {
         state.jobs.get(&job).filter(|job| job.state == JobState::Placed)?;
+        if let Some(obstacle) = self.options.fitness.obstacles().first() {
+            return Some(obstacle.to_string());
+        }
         let traits = &self.options.traits;
         state.trait_mismatch(job, traits).or_else(|| {
             let mut given = state.devices.get(&job)?.iter();

@@ -38,7 +38,7 @@ const NO_FILES: [u8; 1024] = [0; 1024];
 /// Set the rules again after this time: reloading the host's own firewall removes them.
 const AGAIN: Duration = Duration::from_secs(540);
 /// Retry after this time when setting the rules fails.
-const AFTER_FAILURE: Duration = Duration::from_secs(60);
+const AFTER_FAILURE: Duration = Duration::from_secs(30);
 /// Timeout for running the container.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -112,29 +112,41 @@ fn rules(allowed: &[Reachable], closed: &[String], is_of_family: fn(&IpAddr) -> 
     text + "COMMIT\n"
 }
 
+/// The last try to set the rules.
+#[derive(Debug)]
+pub(super) struct LastTry {
+    next: Instant,
+    /// Why the rules are not set.
+    refusal: Option<String>,
+}
+
+impl LastTry {
+    fn result(&self) -> Result<(), Error> {
+        self.refusal.clone().map_or(Ok(()), |why| Err(Error::Machine { action: "set firewall rules", why }))
+    }
+}
+
 impl Engine {
-    /// Sets the rules, and again from time to time. If that fails, jobs still run, and the node's log has a
-    /// warning.
-    pub(super) async fn guard(&self) {
-        let Some(allowed) = &self.reachable else { return };
-        let mut next = self.guarded.lock().await;
-        if next.is_some_and(|next| Instant::now() < next) {
-            return;
+    /// Sets the rules, and again from time to time. No job may start while this fails.
+    pub(super) async fn guard(&self) -> Result<(), Error> {
+        let Some(allowed) = &self.reachable else { return Ok(()) };
+        let mut last = self.guarded.lock().await;
+        if let Some(last) = last.as_ref().filter(|last| Instant::now() < last.next) {
+            return last.result();
         }
         let late = || Error::Unreachable(format!("timed out setting the firewall rules after {PATIENCE:?}"));
         let set = tokio::time::timeout(PATIENCE, self.set_rules(script(allowed))).await;
-        let pause = match set.map_err(|_| late()).flatten() {
-            Ok(()) => AGAIN,
-            Err(error) => {
-                tracing::warn!(
-                    %error,
-                    "cannot set the firewall rules that keep jobs from this node's ports and from metadata addresses; install iptables \
-                     on this machine, or allow all of it with runner.reachable = [\"*\"]"
-                );
-                AFTER_FAILURE
+        let (pause, refusal) = match set.map_err(|_| late()).flatten() {
+            Ok(()) => (AGAIN, None),
+            // A slow engine does not remove rules that are set.
+            Err(Error::Unreachable(_)) if last.as_ref().is_some_and(|last| last.refusal.is_none()) => {
+                (AFTER_FAILURE, None)
             }
+            Err(error @ Error::Unreachable(_)) => return Err(error),
+            Err(Error::Refused { why, .. } | Error::Machine { why, .. }) => (AFTER_FAILURE, Some(why)),
+            Err(error) => (AFTER_FAILURE, Some(error.to_string())),
         };
-        *next = Some(Instant::now() + pause);
+        last.insert(LastTry { next: Instant::now() + pause, refusal }).result()
     }
 
     async fn set_rules(&self, script: String) -> Result<(), Error> {

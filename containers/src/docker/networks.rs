@@ -34,7 +34,7 @@ fn number_in(name: &str, node: NodeId) -> Option<u16> {
 impl Engine {
     /// Returns the name of a network after creating it, if needed, behind the firewall guard.
     pub(super) async fn network(&self, name: String) -> Result<String, Error> {
-        self.guard().await;
+        self.guard().await?;
         let bridge = self.reachable.is_some().then(|| guard::bridge_of(&name));
         match self.docker.inspect_network(&name, None).await {
             Ok(there) if there.labels.as_ref().and_then(|labels| labels.get(BRIDGE)) == bridge.as_ref() => {

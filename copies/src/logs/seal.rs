@@ -58,7 +58,7 @@ impl ClusterStorage {
 
     pub(super) fn is_safely_sealed(&self, state: &ClusterState, attempt: AttemptId) -> bool {
         let places = state.logs.get(&attempt).map(|log| state.places(&log.blob.digest));
-        places.is_some_and(|places| Replicas::new(state, self.parts.replicas).are_enough(places))
+        places.is_some_and(|places| Replicas::new(state, self.replicas(state)).are_enough(places))
     }
 
     pub(super) async fn seal_logs(&self, pulling: &Pulling) -> Infallible {

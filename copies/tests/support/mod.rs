@@ -55,7 +55,15 @@ impl Cluster {
     }
 
     pub fn upgrade(&self) {
-        self.apply(RaiseRelease { to: Release::SECOND });
+        self.apply(RaiseRelease { to: Release::THIRD });
+        self.adopt_replicas_of(1);
+    }
+
+    /// Makes a node's `storage.replicas` the cluster's, as if all voters had it.
+    fn adopt_replicas_of(&self, n: u64) {
+        let values = [domain::settings::REPLICAS.with(self.node(n).parts().replicas.into())];
+        self.apply(domain::AnnounceSettings { node: NodeId(n), values: Arc::new(values.into()) });
+        self.apply(domain::AdoptSettings { nodes: vec![NodeId(n)] });
     }
 
     /// Starts a node, or starts it again with the files that it had.
@@ -86,8 +94,11 @@ impl Cluster {
                 resources: Resources { cpu_millis: 1 << 20, memory_mib: 1 << 20 },
                 slots: 99,
             },
-            version: "0.2.0".to_owned(),
+            version: "0.3.0".to_owned(),
         }));
+        if self.node(n).parts().replica.state().release == Release::THIRD {
+            self.adopt_replicas_of(n);
+        }
     }
 
     pub fn node(&self, n: u64) -> ClusterStorage {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::announcing::{AnnounceContents, AnnounceTraits};
 use super::artifacts::{DeleteArtifact, ExpireArtifacts, PutArtifact};
+use super::backups::RecordBackup;
 use super::cancel_delivery::CancelDelivery;
 use super::copies::{AddCopies, DropCopies};
 use super::environment_secrets::{PutEnvironmentSecret, RemoveEnvironmentSecret};
@@ -14,6 +15,7 @@ use super::keys::AnnounceKeys;
 use super::logs::SealLogs;
 use super::lost_output::ForgetLostOutput;
 use super::notifications::ReportNotification;
+use super::outbox::ReportStatus;
 use super::partial_reruns::RerunJobs;
 use super::policy::PutPolicy;
 use super::releases::RaiseRelease;
@@ -21,6 +23,7 @@ use super::resealing::Reseal;
 use super::reserving::{EndReservation, Reserve};
 use super::rules::{PutRule, RemoveRule, ResealRule};
 use super::sessions::{CloseSession, OpenSession};
+use super::settings::{AdoptSettings, AnnounceSettings};
 use super::{Answer, Applying};
 use crate::{Authority, Command, Release};
 
@@ -73,8 +76,8 @@ later! {
     OpenSession, CloseSession,
     RerunJobs, PutRule, RemoveRule, ResealRule, ReportNotification,
     PutPolicy, AnnounceTraits, AnnounceContents, Reserve, EndReservation,
-    CancelDelivery,
-    ForgetLostOutput,
+    CancelDelivery, ForgetLostOutput,
+    AnnounceSettings, AdoptSettings, ReportStatus, RecordBackup,
 }
 
 impl LaterCommand {

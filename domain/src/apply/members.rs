@@ -38,6 +38,7 @@ impl Applying<'_> {
         }
         self.state.admitted.remove(&id);
         self.state.secret_keys.remove(&id);
+        self.state.announced_settings.remove(&id);
         self.state.traits.remove(&id);
         self.state.contents.remove(&id);
         self.state.tally.nodes.remove(&id);

@@ -1,7 +1,52 @@
-//! Keeps the commit statuses that are still to be sent.
+//! Keeps the commit statuses that are still to be sent, and remembers which forges refuse them.
 
-use super::{Answer, Applying};
-use crate::{Effect, Fence, Notice, Outcome, Reply, RunId};
+use serde::{Deserialize, Serialize};
+
+use super::later::Later;
+use super::{Answer, Applying, not_found};
+use crate::{Authority, Effect, Fence, Notice, Outcome, Release, Reply, RepoId, RunId, Timestamp};
+
+/// Characters of a forge's answer that are kept.
+const MAX_REASON_CHARS: usize = 300;
+
+/// The last commit status of a repository, which its forge refused.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RefusedStatus {
+    pub at: Timestamp,
+    pub why: String,
+}
+
+/// Says whether the forge of a repository accepts its commit statuses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportStatus {
+    pub repo: RepoId,
+    /// None if the forge has accepted a status again.
+    pub refusal: Option<String>,
+}
+
+impl Later for ReportStatus {
+    fn since(&self) -> Release {
+        Release::THIRD
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+        let state = &mut *applying.state;
+        if !state.repos.contains(&self.repo) {
+            return Err(not_found("repository", self.repo));
+        }
+        if let Some(why) = &self.refusal {
+            let why = why.chars().take(MAX_REASON_CHARS).collect();
+            state.refused_statuses.insert(self.repo, RefusedStatus { at: state.now, why });
+        } else {
+            state.refused_statuses.remove(&self.repo);
+        }
+        Ok(Reply::Done)
+    }
+}
 
 impl Applying<'_> {
     /// Puts the run's commit status in the outbox, if its repository reports statuses. Replaces an older

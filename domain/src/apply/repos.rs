@@ -49,6 +49,8 @@ impl Applying<'_> {
             self.forget_secrets(target);
             self.forget_environment_secrets(target, None);
         }
+        // The token or the URL may have been corrected.
+        self.state.refused_statuses.remove(&target);
         self.state.repo_names.insert(new.name.clone(), target);
         self.state.repos.insert(target, Repo { next_number, created_at, ..new });
         if existing.is_none() && self.state.is_counted(target) {
@@ -63,6 +65,7 @@ impl Applying<'_> {
         self.cancel_unreviewed(id);
         self.state.repo_names.remove(&repo.name);
         self.state.triggers.remove(&id);
+        self.state.refused_statuses.remove(&id);
         self.forget_pending_deliveries(id);
         self.forget_secrets(id);
         self.forget_variables(id);

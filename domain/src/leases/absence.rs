@@ -11,7 +11,7 @@ use crate::NodeId;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Absence {
     Silent,
-    /// It has no usable lease, or the cluster does not know its traits.
+    /// It cannot work, has no usable lease, or the cluster does not know its traits.
     NoOffer,
     Resting,
 }
@@ -22,7 +22,7 @@ impl fmt::Display for Absence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Silent => "the leader has not heard from it recently",
-            Self::NoOffer => "it does not offer its slots; check its log",
+            Self::NoOffer => "it does not offer its slots; see `troupe health` and its log",
             Self::Resting => "it lost a job or failed to start one, and gets none for a while",
         })
     }

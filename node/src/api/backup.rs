@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use copies::ClusterStorage;
+use domain::RecordBackup;
 use raft_store::backup::Taken;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -31,12 +32,15 @@ pub(super) async fn take(api: &Arc<Api>, request: &Request) -> Answer {
     let storage = blobs.then(|| api.storage.clone());
     let (sender, pieces) = mpsc::channel(WAITING);
     let pieces_to = Pieces { to: sender.clone(), stop: api.shutdown.clone() };
-    api.tasks.spawn_blocking(move || {
+    let (api, tasks) = (Arc::clone(api), &api.tasks);
+    tasks.spawn_blocking(move || {
         if let Err(error) = write(&taken, storage.as_ref(), pieces_to) {
             tracing::warn!(%error, "a backup failed before it was complete");
             // Tell the reader that the backup is incomplete. Even without this error, it would notice the
             // missing end of the file.
             drop(sender.try_send(Err(error)));
+        } else {
+            Handle::current().block_on(api.shutdown.run_until_cancelled(record(&api)));
         }
     });
     let mut response = warp::reply::stream(ReceiverStream::new(pieces)).into_response();
@@ -44,6 +48,13 @@ pub(super) async fn take(api: &Arc<Api>, request: &Request) -> Answer {
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     Ok(response)
+}
+
+/// Records the backup for `troupe health`. It is usable even if this fails.
+async fn record(api: &Api) {
+    if let Err(error) = api.store.propose(RecordBackup { node: api.storage.parts().node }.into()).await {
+        tracing::info!(%error, "failed to record the time of a backup");
+    }
 }
 
 fn write(taken: &Taken, storage: Option<&ClusterStorage>, to: Pieces) -> io::Result<()> {

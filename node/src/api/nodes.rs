@@ -4,7 +4,7 @@ use domain::{Command, NodeId, NodeName, Reply};
 use warp::http::StatusCode;
 
 use super::auth::Caller;
-use super::dto::{ActorView, ClusterView, Drain, NodeView};
+use super::dto::{ActorView, ClusterView, Drain, HealthView, NodeView};
 use super::page::Page;
 use super::problem::Problem;
 use super::request::{self, Request};
@@ -14,14 +14,10 @@ use super::{Answer, json, now, unexpected};
 /// Longest deadline for a drain, in seconds: 7 days.
 const MAX_DEADLINE: u32 = 604_800;
 
-fn view(api: &Api, id: NodeId) -> Option<NodeView> {
-    let state = api.store.state();
-    Some(NodeView::of(&state, id, state.nodes.get(&id)?))
-}
-
 pub(super) fn list(api: &Api) -> Answer {
-    let state = api.store.state();
-    let items: Vec<_> = state.nodes.iter().filter_map(|(id, _)| view(api, *id)).collect();
+    let (state, conditions) = (api.store.state(), api.health.conditions());
+    let items: Vec<_> =
+        state.nodes.iter().map(|(id, node)| NodeView::of(&state, *id, node, conditions.get(id))).collect();
     json(StatusCode::OK, &Page { items, next: None })
 }
 
@@ -46,7 +42,9 @@ pub(super) fn named(api: &Api, text: &str) -> Result<NodeId, Problem> {
 
 pub(super) fn get(api: &Api, request: &Request) -> Answer {
     let key = find(api, request)?;
-    json(StatusCode::OK, &view(api, key).ok_or_else(|| Problem::not_found("node", &key))?)
+    let state = api.store.state();
+    let node = state.nodes.get(&key).ok_or_else(|| Problem::not_found("node", &key))?;
+    json(StatusCode::OK, &NodeView::of(&state, key, node, api.health.conditions().get(&key)))
 }
 
 pub(super) async fn drain(api: &Api, caller: &Caller, request: &mut Request) -> Answer {
@@ -83,4 +81,8 @@ pub(super) fn cluster(api: &Api) -> Answer {
     let now = api.store.view().current();
     let (status, is_led) = (api.store.status(), api.store.live_leader().is_some());
     json(StatusCode::OK, &ClusterView::of((now.index, &now.state), &status, is_led))
+}
+
+pub(super) async fn health(api: &Api) -> Answer {
+    json(StatusCode::OK, &HealthView::from_report(&*api.health.fresh().await))
 }

@@ -35,6 +35,9 @@ pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> An
     let wanted: PutRule = request::json(&body)?;
     let (name, before) = find(api, request).await?;
     let existed = before.is_some();
+    if wanted.url.is_some() {
+        api.may_seal()?;
+    }
     let (target, secret) = target(&api.notify, &name, &wanted, before)?;
     let repos =
         wanted.repos.iter().map(|name| name.parse().map_err(|error| Problem::invalid("repos", error)));
@@ -101,7 +104,8 @@ pub(super) async fn remove(api: &Api, caller: &Caller, request: &Request) -> Ans
 pub(super) async fn test(api: &Api, request: &Request) -> Answer {
     let (name, target) = find(api, request).await?;
     let target = target.ok_or_else(|| Problem::not_found("notification rule", &name))?;
-    let error = api.notify.send_test(&name, &target).await.err().map(|failure| failure.to_string());
+    let notify = api.notify.in_force(&api.store.state());
+    let error = notify.send_test(&name, &target).await.err().map(|failure| failure.to_string());
     json(StatusCode::OK, &RuleTested { sent: error.is_none(), error })
 }
 

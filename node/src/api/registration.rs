@@ -5,10 +5,11 @@
 
 use domain::{Access, CloneAs, Repo, RepoName, Sealed, StatusApi, is_same_source};
 use sources::CloneUrl;
-use vault::{NoKey, Purpose, Vault};
+use vault::{NoKey, Purpose};
 
 use super::dto::{PutRepo, PutStatuses, STATUS_FORGES};
 use super::problem::{Code, Problem};
+use super::routes::Api;
 
 const MAX_TOKEN_BYTES: usize = 4096;
 /// Limit for a private SSH key, in bytes.
@@ -27,13 +28,13 @@ pub(super) struct CheckedRegistration {
 
 /// Combines the request with the existing registration, if there is one.
 pub(super) fn of(
-    vault: &Vault,
+    api: &Api,
     name: &RepoName,
     wanted: PutRepo,
     before: Option<&Repo>,
 ) -> Result<CheckedRegistration, Problem> {
     let url = CloneUrl::parse(&wanted.clone_url).map_err(|error| Problem::invalid("clone_url", error))?;
-    let seal = |purpose: Purpose<'_>, text: &str| seal(vault, name.as_str(), purpose, text);
+    let seal = |purpose: Purpose<'_>, text: &str| seal(api, name.as_str(), purpose, text);
     let webhook_secret = match (&wanted.webhook_secret, before) {
         (Some(secret), _) => {
             let bytes = secret.len();
@@ -73,9 +74,10 @@ pub(super) fn of(
     })
 }
 
-/// Seals a text. Fails if this node has no key for that.
-pub(super) fn seal(vault: &Vault, repo: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Problem> {
-    let sealed = vault.seal(repo, purpose, text);
+/// Seals a text. Fails if this node has no key for that, or the wrong one.
+pub(super) fn seal(api: &Api, repo: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Problem> {
+    api.may_seal()?;
+    let sealed = api.vault.seal(repo, purpose, text);
     Ok(Sealed(sealed.map_err(|NoKey| Problem::new(Code::Conflict, NoKey.to_string()))?.into()))
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> An
         (None, Some(before)) => before.labels.clone(),
         (None, None) => Labels::default(),
     };
-    let facts = registration::of(&api.vault, &name, wanted, before.as_ref())?;
+    let facts = registration::of(api, &name, wanted, before.as_ref())?;
     let command = Command::PutRepo {
         id: RepoId::from_parts(now(), rand::random()),
         name: name.clone(),

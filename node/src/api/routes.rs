@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Command, Refusal, Reply};
+use domain::{Command, Refusal, Reply, settings};
 use raft_store::{Space, Store};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +43,8 @@ pub struct Api {
     pub storage: copies::ClusterStorage,
     /// Health of this node's actors.
     pub actors: actors::health::Board,
+    /// Health of the cluster.
+    pub health: crate::health::Monitor,
     /// Sends requests to other nodes.
     pub gateway: actors::gateway::Gateway,
     /// This node's attempts.
@@ -64,8 +66,25 @@ impl Api {
     /// or rerun are counted only once they exist. For submits, the state machine enforces it exactly.
     pub(super) fn admit(&self) -> Result<(), Problem> {
         self.has_room()?;
-        let (open, limit) = (self.store.state().open_jobs, self.queue.max_open_jobs);
+        let (open, limit) = (self.store.state().open_jobs, self.max_open_jobs());
         if open < limit { Ok(()) } else { Err(Refusal::QueueFull { open, limit }.into()) }
+    }
+
+    pub(super) fn max_open_jobs(&self) -> u32 {
+        let agreed = self.store.state().agreed(&settings::MAX_OPEN_JOBS);
+        agreed.map_or(self.queue.max_open_jobs, |agreed| agreed as u32)
+    }
+
+    /// Refuses to seal a secret that the other nodes could not open.
+    pub(super) fn may_seal(&self) -> Result<(), Problem> {
+        let keys = self.vault.ids();
+        // Without any key, sealing fails with its own message.
+        if keys.is_empty() || actors::keys::may_seal(&self.store.state(), self.storage.parts().node, &keys) {
+            return Ok(());
+        }
+        let why = "cannot store a secret: this node's secrets.key_file differs from that of the other nodes; \
+                   use another node, and see `troupe health`";
+        Err(Problem::new(Code::Conflict, why))
     }
 
     /// Refuses new work while this node's disk is nearly full, even if the leader has enough space.
@@ -159,7 +178,7 @@ fn healthy() -> Response {
     response
 }
 
-/// The node is ready if it belongs to a cluster, knows a leader, and its actors are running.
+/// The node is ready if it belongs to a cluster, knows a leader, its actors are running, and it can work.
 fn ready(api: &Api) -> Answer {
     if let Some(why) = api.store.quarantine() {
         return Err(Problem::new(Code::Unavailable, why));
@@ -169,6 +188,9 @@ fn ready(api: &Api) -> Answer {
     }
     if let Some(trouble) = api.actors.trouble() {
         return Err(Problem::new(Code::Unavailable, format!("an actor of this node is failing: {trouble}")));
+    }
+    if let Some(obstacle) = api.health.obstacles().first() {
+        return Err(Problem::new(Code::Unavailable, format!("this node takes no work: {obstacle}")));
     }
     json(StatusCode::OK, &Ready { ready: true })
 }

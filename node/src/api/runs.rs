@@ -60,7 +60,7 @@ pub(super) async fn submit(api: &Api, caller: &Caller, request: &mut Request) ->
         digest: Sha256::digest(&body).into(),
         sender: caller.sender(),
         run,
-        max_open_jobs: api.queue.max_open_jobs,
+        max_open_jobs: api.max_open_jobs(),
     };
     made(api.propose(caller, command).await?)
 }

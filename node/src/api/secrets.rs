@@ -63,7 +63,7 @@ pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> An
     let id = repo_id(api, &repo)?;
     registered(&api.store.state(), id, environment.as_deref())?;
     let existed = names(&api.store.state(), id, environment.as_deref()).contains(&name);
-    let seal = |purpose| registration::seal(&api.vault, repo.as_str(), purpose, &value);
+    let seal = |purpose| registration::seal(api, repo.as_str(), purpose, &value);
     let command = match environment {
         None => Command::PutSecret { repo: id, name: name.clone(), value: seal(Purpose::Jobs(&name))? },
         Some(environment) => {

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use domain::ParseIdError;
-use reqwest::{Certificate, Method, RequestBuilder, Response};
+use futures::{Stream, StreamExt};
+use reqwest::{Certificate, Method, RequestBuilder, Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -23,8 +25,11 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// Longest silence before a connection counts as broken. The server sends a comment on an idle stream every
 /// 15 seconds.
 const SILENCE: Duration = Duration::from_secs(45);
+/// With several addresses, a node that is silent for this long is asked whether it is alive, and has as long to answer.
+const PROBE: Duration = Duration::from_secs(3);
+const FROZEN: &str = "it accepts connections but does not answer";
 
-/// A client of the API. Uses one address until it cannot be reached, then the next.
+/// A client of the API. Uses one address until it cannot be reached, is frozen or has a full disk, then the next.
 #[derive(Debug, Clone)]
 pub struct Client {
     http: reqwest::Client,
@@ -102,7 +107,7 @@ impl Client {
     }
 
     /// Sends a request that `with` completes. An error from the API becomes a [`Failure::Problem`]. Tries the
-    /// next address if no connection could be opened, and for a GET also if the connection broke.
+    /// next address if the request was certainly not carried out, and for a GET also if the connection broke.
     pub async fn send(
         &self,
         method: Method,
@@ -152,27 +157,78 @@ impl Client {
         if let Some(dots) = names.into_iter().find(|name| matches!(*name, "." | "..")) {
             return Err(Failure::Name { found: dots.to_owned() });
         }
-        let mut tried = Vec::new();
+        let (mut tried, mut full) = (Vec::new(), None);
         loop {
             let addr = self.addr().to_owned();
             let mut request = self.http.request(method.clone(), format!("{addr}{path}"));
             if !self.token.is_empty() {
                 request = request.bearer_auth(&self.token);
             }
-            let error = match with(request).send().await {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
+            let is_last = tried.len() + 1 == self.addrs.len();
+            // Once a frozen node has the request, nobody knows whether it will carry it out.
+            let why = if !again && !is_last && self.is_frozen(&addr).await {
+                FROZEN.to_owned()
+            } else {
+                match self.unless_frozen(with(request).send()).await {
+                    Some(Ok(response)) if response.status() == StatusCode::INSUFFICIENT_STORAGE => {
+                        full = Some(response);
+                        "its disk is full".to_owned()
+                    }
+                    Some(Ok(response)) => return Ok(response),
+                    Some(Err(error)) if error.is_connect() => innermost(&error),
+                    failed => {
+                        let why = failed.and_then(Result::err).map_or(FROZEN.to_owned(), |it| innermost(&it));
+                        if !again {
+                            return Err(Failure::Unanswered { addr, why });
+                        }
+                        why
+                    }
+                }
             };
-            let why = innermost(&error);
-            if !again && !error.is_connect() {
-                return Err(Failure::Unanswered { addr, why });
-            }
             tried.push(format!("{addr} ({why})"));
-            if tried.len() == self.addrs.len() {
-                return Err(Failure::Unreachable { tried: tried.join(", ") });
+            if is_last {
+                return full.ok_or_else(|| Failure::Unreachable { tried: tried.join(", ") });
             }
             self.use_next_addr();
         }
+    }
+
+    /// Waits for something from the present address. None if its node is frozen and there is another one to try.
+    async fn unless_frozen<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
+        if self.addrs.len() == 1 {
+            return Some(answer.await);
+        }
+        let addr = self.addr();
+        let frozen = async {
+            loop {
+                tokio::time::sleep(PROBE).await;
+                if self.is_frozen(addr).await {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            answer = answer => Some(answer),
+            () = Box::pin(frozen) => None,
+        }
+    }
+
+    async fn is_frozen(&self, addr: &str) -> bool {
+        let probe = self.http.get(format!("{addr}/healthz")).timeout(PROBE);
+        probe.send().await.is_err_and(|error| error.is_timeout())
+    }
+
+    /// Returns the next bytes of an answer from the present address, or None at its end.
+    pub async fn next_bytes(
+        &self,
+        body: &mut (impl Stream<Item = reqwest::Result<Bytes>> + Unpin),
+    ) -> Result<Option<Bytes>, Failure> {
+        let frozen = || Failure::Broken { addr: self.addr().to_owned(), why: FROZEN.to_owned() };
+        self.unless_frozen(body.next())
+            .await
+            .ok_or_else(frozen)?
+            .transpose()
+            .map_err(|error| self.broken(&error))
     }
 
     async fn accepted(&self, response: Response) -> Result<Response, Failure> {

@@ -15,7 +15,7 @@ use crate::api::Code;
 use crate::server::Error as ServerError;
 
 /// The exit code of failures that may pass: trying again can help.
-const UNAVAILABLE: u8 = 5;
+pub(super) const UNAVAILABLE: u8 = 5;
 /// The exit code of what is not allowed, or what the user declined.
 pub(super) const REFUSED: u8 = 4;
 /// The exit code of a node that was removed: starting it again does not help.

@@ -194,9 +194,8 @@ impl Follow {
             if let Some(event) = parser.next().map_err(|error| self.client.bad(error.to_string()))? {
                 return Ok(event);
             }
-            match stream.next().await {
-                Some(Ok(bytes)) => parser.push(&bytes),
-                Some(Err(error)) => return Err(self.client.broken(&error)),
+            match self.client.next_bytes(stream).await? {
+                Some(bytes) => parser.push(&bytes),
                 None => {
                     let why = "the stream ended too early".to_owned();
                     return Err(Failure::Broken { addr: self.client.addr().to_owned(), why });

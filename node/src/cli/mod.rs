@@ -19,6 +19,7 @@ mod failure;
 mod feed;
 mod follow;
 mod git;
+mod health;
 mod hints;
 mod interrupts;
 mod jobs;
@@ -234,7 +235,9 @@ enum Remote {
     /// Manage API tokens.
     #[command(subcommand)]
     Token(tokens::Command),
-    /// Show the cluster as the node that answers sees it.
+    /// Say whether the cluster is well, and what to do if not; the exit code is 1 if it is unwell.
+    Health,
+    /// Show the cluster as the node that answers sees it; the exit code is 5 if it has no leader.
     Status,
     /// Manage the members of the cluster, or back it up, restore it and recover it.
     #[command(subcommand)]
@@ -361,6 +364,7 @@ async fn remote(client: &Client, command: Remote, json: bool) -> Result<u8, Fail
         }
         Remote::Delivery(args) => deliveries::run(client, args, json).await,
         Remote::Token(command) => tokens::run(client, command, json).await,
+        Remote::Health => health::run(client, json).await,
         Remote::Status => nodes::status(client, json).await,
         Remote::Cluster(command) => cluster::run(client, command, json).await,
         Remote::Bench(command) => bench::run(client, command, json).await,

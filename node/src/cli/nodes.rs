@@ -7,8 +7,9 @@ use domain::NodeId;
 use serde_json::Value;
 
 use super::client::escaped;
+use super::failure::UNAVAILABLE;
 use super::pages::Show;
-use super::{Client, Failure, storage, table};
+use super::{Client, Failure, health, storage, table};
 use crate::api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
 use crate::api::page::Page;
 
@@ -46,6 +47,7 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Failure> {
     }
     let node: NodeView = client.take(answer)?;
     let details = [
+        ("takes no work", node.obstacles.join("\n")),
         ("disk", format!("{} reserved", node.reserved_disk())),
         ("devices", node.device_lines().join("\n")),
         ("attributes", node.attribute_pairs().join("\n")),
@@ -79,7 +81,12 @@ fn row_of_actor(actor: ActorView) -> Vec<String> {
 
 pub async fn list(client: &Client, json: bool) -> Result<u8, Failure> {
     let nodes: Value = client.get("/v1/nodes").await?;
-    Show { noun: "nodes", columns: &COLUMNS, row: &row }.list(client, nodes, json)?;
+    Show { noun: "nodes", columns: &COLUMNS, row: &row }.list(client, nodes.clone(), json)?;
+    if !json {
+        for node in client.take::<Page<NodeView>>(nodes)?.items {
+            node.obstacles.iter().for_each(|why| table::say(&format!("{} takes no work: {why}", node.name)));
+        }
+    }
     Ok(0)
 }
 
@@ -103,6 +110,8 @@ fn row(node: NodeView) -> Vec<String> {
 pub fn state(node: &NodeView) -> &'static str {
     match (node.lost, node.drain || node.leaving, node.busy) {
         (true, ..) => "lost",
+        _ if node.unreachable => "unreachable",
+        _ if !node.obstacles.is_empty() => "unfit",
         (false, true, 0) => "drained",
         (false, true, _) => "draining",
         (false, false, _) => "ready",
@@ -111,11 +120,11 @@ pub fn state(node: &NodeView) -> &'static str {
 
 pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {
     let answer: Value = client.get("/v1/cluster").await?;
+    let cluster: ClusterView = client.take(answer.clone())?;
+    let code = if cluster.leader.is_some() { 0 } else { UNAVAILABLE };
     if json {
-        table::pretty(&answer)?;
-        return Ok(0);
+        return table::pretty(&answer).map(|()| code);
     }
-    let cluster: ClusterView = client.take(answer)?;
     let nodes: Page<NodeView> = client.get("/v1/nodes").await?;
     let names = Names::of_nodes(&nodes.items);
     let leader = cluster.leader.as_deref().map(|id| names.of(Some(id)).to_owned());
@@ -141,7 +150,8 @@ pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {
         let columns = ["key for secrets", "secrets", "first on", "missing on", "still needed by"];
         table::table(&columns, keys.iter().map(|key| row_of_key(key, &names)))?;
     }
-    Ok(0)
+    health::print_problems(client).await?;
+    Ok(code)
 }
 
 fn row_of_key(key: &SecretKeyView, names: &Names) -> Vec<String> {

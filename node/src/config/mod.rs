@@ -6,6 +6,7 @@
 mod mail;
 mod reference;
 mod sections;
+mod shared;
 mod storage;
 mod traits;
 
@@ -23,6 +24,7 @@ pub use sections::{
     Actions, Caches, Cluster, Executor, GithubApp, Http, Leases, Log, LogFormat, Metrics, Node, OnStop,
     Queue, Raft, Runner, Secrets,
 };
+pub use shared::is_only_compared;
 pub use storage::{Artifacts, Storage};
 pub use traits::{Devices, Scalar};
 
@@ -42,7 +44,7 @@ pub struct Config {
     pub secrets: Secrets,
     /// Raft's timing and log. Use the same on all nodes.
     pub raft: Raft,
-    /// How long an unreachable node keeps its jobs.
+    /// How long an unreachable node keeps its jobs. Use the same on all nodes.
     pub leases: Leases,
     /// How jobs are run.
     pub runner: Runner,
@@ -58,7 +60,7 @@ pub struct Config {
     pub artifacts: Artifacts,
     /// Caches, which jobs keep for later jobs.
     pub caches: Caches,
-    /// Limits of the queue.
+    /// Limits of the queue. Use the same on all nodes.
     pub queue: Queue,
     /// Metrics for Prometheus.
     pub metrics: Metrics,

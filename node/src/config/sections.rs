@@ -280,7 +280,8 @@ pub struct Runner {
     pub user: String,
     /// Exceptions for jobs, which otherwise cannot reach ports of this machine or link-local and metadata
     /// addresses of a cloud: `:PORT` of this machine, `ADDRESS`, `ADDRESS:PORT`, or `*` for everything. Use
-    /// the same for all nodes on one machine. DNS is always allowed.
+    /// the same for all nodes on one machine. DNS is always allowed. A node that cannot set the firewall rules
+    /// for this takes no jobs, unless this is `["*"]`.
     pub reachable: Vec<String>,
     /// Milliseconds between TERM and KILL when a job is ended, 100 to 600000.
     pub grace_ms: u64,

@@ -25,6 +25,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
                 (fact("Under-replicated blobs", storage.under_replicated)) (fact("Unavailable blobs", storage.unavailable))
             }
         }
+        (super::health::findings(&visit.health))
         (member_table(&members.items))
         (actor_table(visit, &actors.items))
     };

@@ -8,6 +8,7 @@ mod activity;
 mod cluster;
 mod dispatch;
 mod feeds;
+mod health;
 mod log;
 mod nodes;
 mod overview;
@@ -74,7 +75,7 @@ pub(crate) async fn answer(api: Arc<Api>, mut request: Request) -> Response {
             Err(problem) => Err(problem),
             Ok(None) => Ok(sign_in::required(&request)),
             Ok(Some(session)) => {
-                let mut visit = Visit::new(api, request, session);
+                let mut visit = Visit::new(api, request, session).await;
                 let answer = match method {
                     Method::GET => show(&visit, &path).boxed().await,
                     Method::POST => change(&mut visit, &path).boxed().await,

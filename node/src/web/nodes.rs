@@ -13,6 +13,7 @@ use super::parts::{job_name, job_status, run_link, status_of};
 use super::visit::Visit;
 use crate::api::dto::NodeView;
 use crate::api::{Problem, scan};
+use crate::health::Condition;
 
 const FINISHED_ATTEMPTS: usize = 25;
 
@@ -31,9 +32,11 @@ pub(super) fn find<'a>(state: &'a ClusterState, name: &str) -> Result<(NodeId, &
     found.map(|(id, node)| (*id, node)).ok_or_else(|| Problem::not_found("node", &name))
 }
 
-pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node) -> Markup {
+pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&Condition>) -> Markup {
     html! {
         @if node.lost { (Status::Lost.pill()) }
+        @else if condition.is_some_and(|it| it.is_unreachable) { (Status::Failed.pill_with("Unreachable")) }
+        @else if condition.is_some_and(|it| !it.obstacles.is_empty()) { (Status::Failed.pill_with("Unfit")) }
         @else if node.leave.is_some() { (Status::Held.pill_with("Stopping")) }
         @else if node.drain { (Status::Held.pill_with("Draining")) }
         @else { (Status::Succeeded.pill_with("Ready")) }
@@ -53,14 +56,14 @@ fn load(state: &ClusterState, id: NodeId, node: &Node) -> (Markup, String, Strin
 }
 
 pub(super) fn list(visit: &Visit) -> Page {
-    let state = visit.state();
+    let (state, conditions) = (visit.state(), visit.api.health.conditions());
     let rows = html! {
         @for (id, node) in by_name(&state) {
             @let (slots, cpus, memory) = load(&state, id, node);
             @let traits = state.traits_of(id);
             tr {
                 td { a.name href={ "/nodes/" (node.name) } { (node.name) } }
-                td { (pills(visit, id, node)) } td { (slots) } td { (cpus) } td { (memory) }
+                td { (pills(visit, id, node, conditions.get(&id))) } td { (slots) } td { (cpus) } td { (memory) }
                 td { (traits.pool) } td { (tags(node.labels.iter())) } td { (tags(traits.taints.iter().map(String::as_str))) }
                 td { (node.version) }
             }
@@ -81,12 +84,15 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
     let finished = scan(&state, move |state| last_finished(state, id)).await?;
     let running: Vec<_> = state.held_jobs(id).map(|(id, job)| job.attempt_id(id)).collect();
     let (slots, cpus, memory) = load(&state, id, node);
+    let condition = visit.api.health.conditions().remove(&id);
+    let view = NodeView::of(&state, id, node, condition.as_ref());
     let (action, button) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
     let body = html! {
         div.heading {
-            h1 { (name) } (pills(visit, id, node))
+            h1 { (name) } (pills(visit, id, node, condition.as_ref()))
             @if visit.may(Right::Admin) { div.actions { a.button href={ "/nodes/" (name) "/" (action) } { (button) } } }
         }
+        @for obstacle in &view.obstacles { p.notice.failed { "This node takes no work: " (obstacle) "." } }
         dl.card.facts {
             (fact("Slots", slots)) (fact("CPUs reserved", cpus)) (fact("Memory reserved", memory))
             (fact("Labels", tags(node.labels.iter()))) (fact("Version", &node.version))
@@ -94,7 +100,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
             @if let Some(until) = node.drain_until { (fact("Drain deadline", visit.time(until.0))) }
             (fact("HTTP address", &node.http_addr)) (fact("Cluster address", &node.cluster_addr))
         }
-        (card("Placement", traits(&NodeView::of(&state, id, node))))
+        (card("Placement", traits(&view)))
         (attempts(visit, &state, "Running attempts", &running))
         (attempts(visit, &state, "Finished attempts", &finished))
     };

@@ -35,15 +35,14 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         (Activity::of(state, now), runs(state, true).count(), [true, false].map(newest), turns)
     })
     .await?;
-    let live: Vec<_> = state.nodes.iter().filter(|(_, node)| !node.lost).collect();
+    let conditions = visit.api.health.conditions();
+    let answers = |id| conditions.get(id).is_none_or(|condition| !condition.is_unreachable);
+    let live: Vec<_> = state.nodes.iter().filter(|(id, node)| !node.lost && answers(*id)).collect();
     let busy: u64 = live.iter().map(|(id, _)| u64::from(state.used(**id).1)).sum();
     let total: u64 = live.iter().map(|(_, node)| u64::from(node.capacity.slots)).sum();
     let leader = nodes::leader(visit).filter(|_| has_leader).and_then(|id| state.member_name(id));
     let body = html! {
         div.heading { h1 { "Overview" } }
-        @if leader.is_none() {
-            p #no-leader.notice.failed { "This node cannot reach a leader. Nothing can change, and this page may be out of date." }
-        }
         dl.card.facts.large {
             (fact("Runs in progress", html! { a.name href="/runs?outcome=open" { (under_way) } }))
             (fact("Jobs queued", html! { a.name href="/queue" { (state.queue.len()) } }))
@@ -55,7 +54,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             ul.nodes {
                 @for (id, node) in nodes::by_name(&state).into_iter().take(NODES) {
                     li {
-                        div.actions { a.name href={ "/nodes/" (node.name) } { (node.name) } (nodes::pills(visit, id, node)) }
+                        div.actions { a.name href={ "/nodes/" (node.name) } { (node.name) } (nodes::pills(visit, id, node, conditions.get(&id))) }
                         (slots(state.used(id).1, node.capacity.slots))
                     }
                 }

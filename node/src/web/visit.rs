@@ -20,6 +20,7 @@ use super::reply;
 use crate::api::request::Request;
 use crate::api::sessions::Found;
 use crate::api::{self, Answer, Api, Code, Problem, auth, internal};
+use crate::health::Report;
 
 /// Other nodes that a page knows of.
 const PEERS: usize = 4;
@@ -31,6 +32,7 @@ pub(super) struct Visit {
     pub(super) signed_in: Found,
     /// This node's clock, in milliseconds.
     pub(super) now: u64,
+    pub(super) health: Arc<Report>,
 }
 
 /// The fields of a posted form.
@@ -75,8 +77,9 @@ pub(super) fn url_of(request: &Request) -> String {
 }
 
 impl Visit {
-    pub(super) fn new(api: Arc<Api>, request: Request, signed_in: Found) -> Self {
-        Self { api, request, signed_in, now: api::now().0 }
+    pub(super) async fn new(api: Arc<Api>, request: Request, signed_in: Found) -> Self {
+        let health = api.health.recent().await;
+        Self { api, request, signed_in, now: api::now().0, health }
     }
 
     pub(super) fn state(&self) -> Arc<ClusterState> {
@@ -114,7 +117,8 @@ impl Visit {
     pub(super) fn viewer(&self) -> Viewer {
         let state = self.state();
         let name = state.tokens.get(&self.signed_in.caller.token).map(|token| token.name.clone());
-        Viewer { name: name.unwrap_or_default(), csrf: self.csrf(), peers: self.peers(&state) }
+        let (peers, health) = (self.peers(&state), super::health::banner(&self.health));
+        Viewer { name: name.unwrap_or_default(), csrf: self.csrf(), peers, health }
     }
 
     /// Empty behind a proxy: it finds a live node itself, and the browser may not be able to reach any directly.

@@ -1,8 +1,12 @@
-//! Raises the cluster's release once every member runs a later build. Only the leader does this.
+//! Records what the members agree on: the release that they all run, and the values of settings. Only the leader
+//! does this.
 
-use domain::{Command, Entry, NodeId, RaiseRelease};
+use std::collections::BTreeSet;
+
+use domain::{AdoptSettings, Command, Entry, NodeId, RaiseRelease, Reply};
 
 use super::Members;
+use super::rules::Seen;
 use crate::types::Proposal;
 
 impl Members {
@@ -16,16 +20,43 @@ impl Members {
         let Some(to) = state.next_release().filter(|_| members.all(&mut is_here)) else {
             return;
         };
-        let entry = Entry::new(self.clock.now(), Command::from(RaiseRelease { to }));
+        if self.write(RaiseRelease { to }.into()).await {
+            tracing::info!(%to, "raised the release");
+        }
+    }
+
+    /// Adopts the values of settings that all voters have announced.
+    pub(super) async fn adopt_settings(&self, seen: &Seen) {
+        let voters: BTreeSet<u64> = seen.configs.iter().flatten().copied().collect();
+        // The word of a single voter is not enough while there are other members.
+        let deciding = seen.peers.keys().filter(|id| voters.len() == 1 || voters.contains(id));
+        let nodes: Vec<_> = deciding.copied().map(NodeId).collect();
+        let state = self.view.current().state.clone();
+        let due = state.settings_to_adopt(&nodes);
+        if due.is_empty() || !self.write(AdoptSettings { nodes }.into()).await {
+            return;
+        }
+        for (setting, value) in &due {
+            if let Some(before) = state.settings.get(setting) {
+                tracing::info!(%setting, %before, %value, "all voters have a new value for a setting; the cluster uses it");
+            }
+        }
+    }
+
+    /// Returns whether the command was applied. If not, this leader or the next one checks again.
+    async fn write(&self, command: Command) -> bool {
+        let entry = Entry::new(self.clock.now(), command);
         let mut leadership = self.leadership.clone();
         tokio::select! {
             biased;
             written = self.raft.client_write(Proposal::new(entry)) => match written {
-                Ok(written) => tracing::info!(%to, reply = ?written.response(), "raised the release"),
-                Err(error) => tracing::debug!(%error, %to, "failed to raise the release; retrying"),
+                Ok(written) => *written.response() == Reply::Done,
+                Err(error) => {
+                    tracing::debug!(%error, "failed to record what the members agree on; retrying");
+                    false
+                }
             },
-            // The next leader checks again.
-            _ = leadership.wait_for(|now| !now.is_me) => {}
+            _ = leadership.wait_for(|now| !now.is_me) => false,
         }
     }
 }

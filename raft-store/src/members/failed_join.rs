@@ -11,7 +11,8 @@ impl Members {
     /// Removes the first such member, so that its name is free again.
     pub(super) async fn remove_who_never_came(&self, seen: &Seen) {
         let state = self.view.current().state.clone();
-        let Some(node) = never_came(seen, &self.rules, &state, self.clock.now().max(state.now)) else {
+        let Some(node) = never_came(seen, &self.rules_in_force(), &state, self.clock.now().max(state.now))
+        else {
             return;
         };
         match self.remove(node, None).await {

@@ -27,11 +27,12 @@ pub(crate) async fn run(members: Arc<Members>) {
         }
         let Some((seen, based_on)) = members.look() else { continue };
         tell(&mut silent, &seen, members.rules.heard_within);
-        match decide(&seen, &members.rules) {
+        match decide(&seen, &members.rules_in_force()) {
             Some(change) => members.carry_out(change, based_on).await,
             None => {
                 members.remove_who_never_came(&seen).await;
                 members.raise_release().await;
+                members.adopt_settings(&seen).await;
             }
         }
     }

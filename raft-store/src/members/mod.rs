@@ -20,7 +20,7 @@ mod ticket;
 mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use domain::NodeId;
@@ -122,7 +122,7 @@ pub(crate) struct Members {
     pub signer: OnceLock<Signer>,
 }
 
-/// What the leader has observed during its current term.
+/// What this node has observed during the current term.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     term: u64,
@@ -130,11 +130,21 @@ pub(crate) struct Memory {
     first: BTreeMap<u64, Instant>,
     /// Since when each member has been reachable and caught up.
     steady: BTreeMap<u64, Instant>,
+    /// See [`crate::Store::set_powerless_term`].
+    powerless_term: Option<u64>,
 }
 
 impl Members {
     fn id(&self) -> u64 {
         self.caller.from
+    }
+
+    fn memory(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn rules_in_force(&self) -> Rules {
+        self.rules.in_force(&self.view.current().state)
     }
 
     fn metrics(&self) -> RaftMetrics<TypeConfig> {
@@ -149,7 +159,7 @@ impl Members {
             return None;
         }
         let (now, state) = (Instant::now(), self.view.current().state.clone());
-        let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut memory = self.memory();
         if memory.term != metrics.current_term {
             *memory = Memory { term: metrics.current_term, ..Memory::default() };
         }

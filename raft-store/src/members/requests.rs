@@ -196,7 +196,7 @@ impl Members {
         let of_raft = || seen.peers.get(&node.0).and_then(|peer| peer.address.name.parse::<NodeName>().ok());
         let name =
             state.member_name(node).cloned().or_else(of_raft).ok_or(MembersError::NotFound { node })?;
-        if let Some(why) = why_not_remove(&seen, &self.rules, node.0) {
+        if let Some(why) = why_not_remove(&seen, &self.rules_in_force(), node.0) {
             return Err(refused(why));
         }
         let command = Command::RemoveMember { node, name };

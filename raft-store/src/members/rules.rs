@@ -6,6 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use domain::ClusterState;
+use domain::settings::{DEAD_AFTER_MS, MAX_VOTERS};
+
 use crate::types::NodeAddress;
 
 /// A learner counts as caught up when it is at most this many entries behind the leader.
@@ -14,7 +17,7 @@ const NEAR: u64 = 1000;
 /// failure, and neither do three of which one is dead.
 const FEW: usize = 3;
 
-/// Limits who votes. Should be the same on all nodes; the leader's values apply.
+/// Limits who votes. These are one node's values; see [`Rules::in_force`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Voting {
     /// The largest number of voters: odd, 1 to 7. All other members are learners.
@@ -33,6 +36,8 @@ impl Default for Voting {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Rules {
     pub max_voters: usize,
+    /// This many voters stay even if `max_voters` is less, because some member's configuration asks for them.
+    pub spared_voters: usize,
     pub dead_after: Duration,
     /// A member that was heard within this time counts as reachable.
     pub heard_within: Duration,
@@ -44,7 +49,20 @@ impl Rules {
     /// Derives the remaining times from Raft's heartbeat.
     pub(crate) fn new(voting: Voting, heartbeat: Duration) -> Self {
         let Voting { max_voters, dead_after } = voting;
-        Self { max_voters, dead_after, heard_within: heartbeat * 5, settle: heartbeat * 20 }
+        let (heard_within, settle) = (heartbeat * 5, heartbeat * 20);
+        Self { max_voters, spared_voters: 0, dead_after, heard_within, settle }
+    }
+
+    /// Replaces this node's values by those of the cluster. No voter is demoted on one node's word.
+    pub(crate) fn in_force(self, state: &ClusterState) -> Self {
+        let agreed = state.agreed(&MAX_VOTERS);
+        let largest = self.max_voters.max(state.largest(&MAX_VOTERS) as usize);
+        Self {
+            max_voters: agreed.map_or(largest, |agreed| agreed as usize),
+            spared_voters: if agreed.is_some() { largest } else { usize::MAX },
+            dead_after: self.dead_after.max(Duration::from_millis(state.largest(&DEAD_AFTER_MS))),
+            ..self
+        }
     }
 }
 
@@ -170,7 +188,7 @@ fn replace_dead(seen: &Seen, rules: &Rules, voters: &BTreeSet<u64>) -> Option<Ch
 }
 
 fn demote_surplus(seen: &Seen, rules: &Rules, voters: &BTreeSet<u64>) -> Option<Change> {
-    if voters.len() <= rules.max_voters {
+    if voters.len() <= rules.max_voters.max(rules.spared_voters) {
         return None;
     }
     let (worst, _) = *by_silence(seen, voters).first()?;

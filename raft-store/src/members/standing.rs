@@ -39,7 +39,7 @@ pub(crate) async fn run(members: Arc<Members>) {
     // Also ask once at the start: the address of this node may have changed.
     let mut asked = false;
     let mut applied = members.view.index();
-    let (pause, mut leadership) = (members.timings.election * SILENT_ELECTIONS, members.leadership.clone());
+    let (pause, mut leadership) = (members.silent_after(), members.leadership.clone());
     loop {
         if let Some(name) = members.removed_here() {
             return members.say_removed(name);
@@ -73,9 +73,13 @@ pub(crate) async fn run(members: Arc<Members>) {
 }
 
 impl Members {
+    pub(super) fn silent_after(&self) -> Duration {
+        self.timings.election * SILENT_ELECTIONS
+    }
+
     /// Whether this node has heard from neither a leader nor a majority of followers for a while.
     pub(super) fn is_cut_off(&self) -> bool {
-        let limit = self.timings.election * SILENT_ELECTIONS;
+        let limit = self.silent_after();
         self.heard.borrow().elapsed() >= limit && !self.is_followed(limit)
     }
 

@@ -2,27 +2,61 @@
 
 use domain::NodeId;
 
-use super::{Ask, Member, MembersError, Removed, Told};
+use super::{Ask, Member, MembersError, Removed, Role, Told};
 use crate::store::Store;
 
 impl Store {
-    /// The leader, unless this node has lost contact with it, or leads and has lost its majority. Raft itself
-    /// names the last leader until another one is elected.
+    /// The leader, unless this node has lost contact with it, or it has lost its majority. Raft itself names the last
+    /// leader until another one is elected.
     #[must_use]
     pub fn live_leader(&self) -> Option<NodeId> {
-        let leader = self.leadership().borrow().leader.as_ref().map(|(id, _)| NodeId(*id));
-        // The only voter needs nobody's answer.
         let members = self.membership();
+        let leader = {
+            let leadership = members.leadership.borrow();
+            let leader = leadership.leader.as_ref().map(|(id, _)| NodeId(*id));
+            leader.filter(|_| leadership.is_me || members.memory().powerless_term != Some(leadership.term))
+        };
+        // The only voter needs nobody's answer.
         leader.filter(|_| !members.is_cut_off() || self.status().voters == [NodeId(members.id())])
+    }
+
+    /// Names the term whose leader says that it has no majority, or None. Such a leader still sends heartbeats, so the
+    /// followers that it reaches cannot tell by themselves.
+    pub fn set_powerless_term(&self, term: Option<u64>) {
+        self.membership().memory().powerless_term = term;
     }
 
     /// All members as the leader knows them. Without a leader, as this node knows them.
     pub async fn members(&self) -> Vec<Member> {
         let leadership = self.leadership().borrow().clone();
-        match self.membership().ask_leader(leadership, Ask::List, None).await {
-            Ok(Told::Members(members)) => members,
-            _ => self.membership().list(false),
+        if self.live_leader().is_some()
+            && let Ok(Told::Members(members)) =
+                self.membership().ask_leader(leadership, Ask::List, None).await
+        {
+            return members;
         }
+        let mut members = self.membership().list(false);
+        members.iter_mut().for_each(|member| member.role = member.role.max(Role::Voter));
+        members.sort_by(|a, b| (a.role, &a.name).cmp(&(b.role, &b.name)));
+        members
+    }
+
+    /// All members as this node knows them, without asking anybody. Only a leader knows who is silent or behind.
+    #[must_use]
+    pub fn known_members(&self) -> Vec<Member> {
+        self.membership().list(self.leads())
+    }
+
+    /// After this long without contact, a node counts as cut off.
+    #[must_use]
+    pub fn silent_after(&self) -> std::time::Duration {
+        self.membership().silent_after()
+    }
+
+    /// Whether this node leads and a majority follows it.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.live_leader() == Some(NodeId(self.membership().id()))
     }
 
     /// Removes a member forever, if the others are a safe majority without it. The removal is committed when

@@ -27,6 +27,7 @@ pub mod losses;
 pub mod node;
 pub mod oracle;
 pub mod project;
+pub mod prometheus;
 pub mod push;
 pub mod queue;
 pub mod released;

@@ -17,6 +17,7 @@ mod event_stream;
 mod failover;
 mod golden;
 mod hand_over;
+mod health;
 mod losses;
 mod members;
 mod partitions;

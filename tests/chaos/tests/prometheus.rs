@@ -1,14 +1,12 @@
 //! Scrapes three nodes with a real Prometheus and checks their metrics with its linter.
 
-use std::fs;
 use std::io::Write as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use chaos::cluster::Cluster;
+use chaos::prometheus::Prometheus;
 use chaos::push::{Webhook, register, run_of};
-use chaos::until;
 use fixtures::GitServer;
-use serde_json::Value;
 
 const WORKFLOW: &str = "on: push
 jobs:
@@ -38,65 +36,6 @@ const FAMILIES: [&str; 17] = [
     "troupe_storage_copied_bytes_total",
     "troupe_storage_finished_without_copies_total",
 ];
-
-/// A Prometheus process that is killed when this is dropped.
-struct Prometheus {
-    process: Child,
-    url: String,
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-impl Prometheus {
-    fn start(cluster: &Cluster) -> Self {
-        let targets: Vec<_> = cluster.nodes.iter().map(chaos::node::Node::metrics).collect();
-        let config = cluster.dir.path().join("prometheus.yml");
-        let text = format!(
-            "global: {{ scrape_interval: 200ms, scrape_timeout: 200ms }}\n\
-             scrape_configs: [{{ job_name: troupe, static_configs: [{{ targets: {targets:?} }}] }}]\n"
-        );
-        fs::write(&config, text).unwrap();
-        let address = format!("{}:9090", cluster.network.other());
-        let log = fs::File::create(cluster.dir.path().join("prometheus.log")).unwrap();
-        let process = Command::new("prometheus")
-            .arg(format!("--config.file={}", config.display()))
-            .arg(format!("--storage.tsdb.path={}", cluster.dir.path().join("prometheus").display()))
-            .arg(format!("--web.listen-address={address}"))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .expect("prometheus is installed (scripts/test.sh does it)");
-        Self { process, url: format!("http://{address}/api/v1/query") }
-    }
-
-    /// Waits until a query has this many values, and returns them in any order.
-    async fn values(&self, query: &str, count: usize) -> Vec<f64> {
-        until(format!("prometheus has {count} values of {query}"), async || {
-            let answer =
-                reqwest::Client::new().get(&self.url).query(&[("query", query)]).send().await.ok()?;
-            let answer: Value = answer.json().await.ok()?;
-            let value = |sample: &Value| sample["value"][1].as_str()?.parse().ok();
-            let values: Vec<f64> = answer["data"]["result"].as_array()?.iter().filter_map(value).collect();
-            (values.len() == count).then_some(values)
-        })
-        .await
-    }
-
-    /// Waits until a query has exactly this value.
-    async fn shows(&self, query: &str, expected: f64) {
-        until(format!("{query} is {expected}"), async || {
-            let value = *self.values(query, 1).await.first()?;
-            ((value - expected).abs() < 1e-9).then_some(())
-        })
-        .await;
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_scrapes_every_node() {

@@ -127,7 +127,7 @@ impl Upload {
     fn watcher(&self, cancel: CancellationToken) -> Watcher {
         let freed = self.entry().map_or(0, |entry| entry.pack.stored_bytes());
         let used = self.parts.replica.state().artifact_bytes_beside(self.attempt).saturating_sub(freed);
-        let quota = self.parts.options.artifacts_quota.unwrap_or(u64::MAX);
+        let quota = self.parts.artifacts_quota().unwrap_or(u64::MAX);
         Box::new(move |stored| {
             if used.saturating_add(stored) > quota {
                 let why = format!(
@@ -154,7 +154,7 @@ impl Upload {
             pack,
             overwrite: self.overwrite,
             retention_days: self.retention_days,
-            quota: self.parts.options.artifacts_quota,
+            quota: self.parts.artifacts_quota(),
         };
         match self.parts.storage.add_artifact(artifact).await {
             Ok(()) => Ok(Vec::new()),

@@ -194,10 +194,10 @@ async fn keep(ctx: &NativeContext, key: &str, paths: Paths) -> Result<(), String
     if kept.entries == 0 {
         return Err("none of the paths exists".to_owned());
     }
-    if size > ctx.parts.options.caches_bytes {
+    if size > ctx.parts.caches_quota() {
         return Err(format!(
             "it has {size} bytes, more than the limit of {} for all caches of a repository",
-            ctx.parts.options.caches_bytes
+            ctx.parts.caches_quota()
         ));
     }
     let now = Timestamp(0);
@@ -211,11 +211,7 @@ async fn keep(ctx: &NativeContext, key: &str, paths: Paths) -> Result<(), String
         created_at: now,
         used_at: now,
     };
-    ctx.parts
-        .storage
-        .add_cache(repo, entry, ctx.parts.options.caches_bytes)
-        .await
-        .map_err(|e| e.to_string())?;
+    ctx.parts.storage.add_cache(repo, entry, ctx.parts.caches_quota()).await.map_err(|e| e.to_string())?;
     ctx.lines.say(&format!("Cache saved with key: {key} ({size} bytes, {} of files)", kept.bytes)).await;
     Ok(())
 }

@@ -68,7 +68,7 @@ async fn store(
     hidden: bool,
 ) -> Result<Option<Contents>, String> {
     let (layout, inside) = layout_for(ctx, &paths).await?;
-    let (limits, blobs) = (ctx.parts.options.artifacts, ctx.parts.blobs.clone());
+    let (limits, blobs) = (ctx.parts.artifact_limits(), ctx.parts.blobs.clone());
     let (directory, writing) = (ctx.directories.staging.join("artifact"), ctx.writing.clone());
     let cancel = CancellationToken::new();
     let _stop_with_the_step = cancel.clone().drop_guard();
@@ -115,7 +115,7 @@ async fn done(ctx: &NativeContext, upload: &Upload, loose: Vec<Artifact>) -> Res
     if let Some(entry) = artifact.entry {
         outputs.insert("artifact-digest".to_owned(), hex::encode(entry.pack.manifest.digest));
     }
-    let public = &ctx.parts.options.public_url;
+    let public = ctx.parts.public_url();
     if !public.is_empty() {
         outputs.insert("artifact-url".to_owned(), format!("{public}/v1/attempts/{}/artifacts", ctx.attempt));
     }

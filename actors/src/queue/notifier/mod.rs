@@ -87,7 +87,7 @@ async fn send(
     mut reached: Reached,
 ) -> Tried {
     let max_age = if reached.is_empty() { NOTIFICATION_MILLIS } else { PARTLY_SENT_MILLIS };
-    let sent = shared.options.outbox.send((&id, &message), &target, &mut reached).await;
+    let sent = shared.outbox().send((&id, &message), &target, &mut reached).await;
     let is_recent = clock::now().max(shared.replica.state().now).millis_since(message.at) < max_age;
     let (outcome, result, mut retry_after) = match sent {
         Ok(()) => ("told", SendResult::Sent, None),

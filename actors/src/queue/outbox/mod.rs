@@ -10,7 +10,7 @@ mod message;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::{ClusterState, Command, Effect, Fence, RepoId, RunId};
+use domain::{ClusterState, Command, Effect, Fence, RepoId, ReportStatus, RunId};
 use forge::Forge;
 use forge::status::{self, Next, State, Status};
 use metrics::{counter, gauge};
@@ -160,7 +160,7 @@ fn measure(state: &ClusterState) {
 /// Sends one message, and removes the notice when nothing is left to say.
 async fn send(shared: Shared, post: Post, one: Waiting, message: Message, at: Option<Fence>) -> Sent {
     let Waiting { run, repo, .. } = one;
-    let options = &shared.options.outbox;
+    let options = shared.outbox();
     let sent = |how| Sent { run, repo, how };
     let token = match options.vault.open(&message.name, Purpose::Statuses, &message.token.0) {
         Ok(token) => token,
@@ -188,8 +188,8 @@ async fn send(shared: Shared, post: Post, one: Waiting, message: Message, at: Op
             Answer { next, why: String::new(), code: 0, link: None }
         }
     };
-    let outcome = match next {
-        Next::Done => "told",
+    let refusal = match next {
+        Next::Done => None,
         Next::Again { after_seconds } => {
             count(message.forge, "again");
             let failure = match after_seconds {
@@ -202,10 +202,11 @@ async fn send(shared: Shared, post: Post, one: Waiting, message: Message, at: Op
             // A server may echo the token.
             let why = why.replace(&token, "***");
             tracing::warn!(%run, repository = message.name, why, "forge refused a commit status; giving up");
-            "never"
+            Some(why)
         }
     };
-    count(message.forge, outcome);
+    count(message.forge, if refusal.is_some() { "never" } else { "told" });
+    report(&shared, repo, refusal).await;
     if let Some(fence) = at
         && let Err(error) = shared.replica.propose(Command::NoticeSent { run, fence }).await
     {
@@ -213,6 +214,16 @@ async fn send(shared: Shared, post: Post, one: Waiting, message: Message, at: Op
         return sent(How::Again { failure: Failure::Unanswered(Duration::ZERO), why: error.to_string() });
     }
     sent(How::Over { waits: message.state == State::Pending })
+}
+
+/// Records for `troupe health` that a forge refuses statuses, or accepts them again.
+async fn report(shared: &Shared, repo: RepoId, refusal: Option<String>) {
+    if refusal.is_none() && !shared.replica.state().refused_statuses.contains(&repo) {
+        return;
+    }
+    if let Err(error) = shared.replica.propose(ReportStatus { repo, refusal }.into()).await {
+        tracing::debug!(%error, "failed to record the forge's answer to a commit status");
+    }
 }
 
 fn count(forge: Forge, outcome: &'static str) {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::names::{NODE_ID, ULID};
 use super::{SecretKeyView, by_name};
+use crate::health::Condition;
 
 /// A node of the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -40,6 +41,12 @@ pub struct NodeView {
     pub leaving: bool,
     /// True if the node's lease has expired.
     pub lost: bool,
+    /// True if the node does not answer the one that answers this request.
+    #[serde(default)]
+    pub unreachable: bool,
+    /// Why the node takes no work, for people; empty if it can work.
+    #[serde(default)]
+    pub obstacles: Vec<String>,
     /// Version of the `troupe` binary.
     pub version: String,
     /// Pool that the node belongs to.
@@ -66,8 +73,7 @@ pub struct NodeView {
 }
 
 impl NodeView {
-    #[must_use]
-    pub fn of(state: &ClusterState, id: NodeId, node: &Node) -> Self {
+    pub(crate) fn of(state: &ClusterState, id: NodeId, node: &Node, condition: Option<&Condition>) -> Self {
         let (traits, used) = (state.traits_of(id), state.tally.used(id));
         Self {
             id: id.to_string(),
@@ -83,6 +89,8 @@ impl NodeView {
             drain_until: node.drain_until.map(|until| until.0),
             leaving: node.leave.is_some(),
             lost: node.lost,
+            unreachable: condition.is_some_and(|condition| condition.is_unreachable),
+            obstacles: condition.iter().flat_map(|it| &it.obstacles).map(ToString::to_string).collect(),
             version: node.version.clone(),
             pool: traits.pool.clone(),
             attributes: traits.attributes.clone(),
@@ -177,6 +185,7 @@ impl ClusterView {
             lag: status
                 .lag
                 .iter()
+                .filter(|_| is_led)
                 .map(|(id, entries)| Lag { node: id.to_string(), entries: *entries })
                 .collect(),
             release: state.release.to_string(),

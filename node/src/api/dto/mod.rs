@@ -8,6 +8,7 @@ mod caches;
 mod cluster;
 mod dispatches;
 mod events;
+mod health;
 mod logs;
 mod members;
 pub mod names;
@@ -34,6 +35,7 @@ pub use cluster::{
 };
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent};
 pub use events::EventView;
+pub use health::{FindingView, HealthView};
 pub use logs::StepEvent;
 pub use members::{Leads, MemberRemoved, MemberRole, MemberView, TransferLeader};
 pub use notifications::{NotifyOn, PutRule, RulePut, RuleRemoved, RuleTested, RuleView};

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// The blobs of the cluster. A sealed log and a cache are one blob each, an artifact is two.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize, JsonSchema)]
 pub struct StorageView {
-    /// The setting `storage.replicas` of this node.
+    /// The cluster's value of `storage.replicas`.
     pub replicas: u8,
     /// True if this node moves blobs to an object store.
     pub bucket: bool,

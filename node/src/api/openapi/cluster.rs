@@ -4,7 +4,7 @@ use domain::Right;
 
 use super::operation::{Access, Media, Open, Operation, Parameter, Success, Values, of};
 use crate::api::dto::{
-    ActorView, ClusterView, Drain, Leads, LostOutputView, MemberRemoved, MemberView, NewToken,
+    ActorView, ClusterView, Drain, HealthView, Leads, LostOutputView, MemberRemoved, MemberView, NewToken,
     NodeStorageView, NodeView, Ready, SignInLink, StorageView, TokenMade, TokenRevoked, TokenView,
     TransferLeader,
 };
@@ -28,7 +28,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         .named(CLUSTER, "ready", "Check that the node is ready")
         .answers(&[Success {
             status: 200,
-            about: "The node belongs to a cluster and knows a leader, its log is complete, and its actors are running.",
+            about: "The node belongs to a cluster and knows a leader, its log is complete, its actors are running, and it can work.",
             media: &[Media::Json(of::<Ready>())],
             headers: &[],
         }])
@@ -52,6 +52,15 @@ pub(super) const OPERATIONS: &[Operation] = &[
         media: &[Media::Json(of::<ClusterView>())],
         headers: &[],
     }]),
+    Operation::get("/v1/health", Access::Token(Right::Read, |api, _, _| Box::pin(nodes::health(api))))
+        .named(CLUSTER, "getHealth", "Check whether the cluster is well")
+        .details("The answering node asks all others. That needs no leader, and takes a few seconds at most.")
+        .answers(&[Success {
+            status: 200,
+            about: "The verdict, also if the cluster is unwell.",
+            media: &[Media::Json(of::<HealthView>())],
+            headers: &[],
+        }]),
     Operation::get(
         "/v1/cluster/members",
         Access::Token(Right::Read, |api, _, _| Box::pin(async move { members::list(api).await })),

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use domain::{AttemptId, JobId};
-use futures::StreamExt;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, Response};
 
@@ -96,8 +95,7 @@ impl Reader {
         let is_text = !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
         let broken = |why| Failure::Broken { addr: self.client.addr().to_owned(), why };
         let (mut stream, mut parser) = (response.bytes_stream(), Parser::default());
-        while let Some(bytes) = stream.next().await {
-            let bytes = bytes.map_err(|error| self.client.broken(&error))?;
+        while let Some(bytes) = self.client.next_bytes(&mut stream).await? {
             if is_text {
                 self.sink.put(attempt, *offset, &bytes)?;
                 *offset += bytes.len() as u64;

@@ -119,7 +119,7 @@ fn headline(view: &View, now: u64) -> Line<'static> {
 }
 
 fn node_list(snapshot: &Snapshot) -> List {
-    let live = || snapshot.nodes.iter().filter(|node| !node.lost);
+    let live = || snapshot.nodes.iter().filter(|node| !node.lost && !node.unreachable);
     let busy: usize = live().map(|node| node.busy).sum();
     let slots: usize = live().map(|node| usize::from(node.slots)).sum();
     let row = |node: &NodeView| {

@@ -156,6 +156,20 @@ fn surplus_voters_are_demoted_silent_ones_first() {
 }
 
 #[test]
+fn voters_are_demoted_only_when_all_members_ask_for_fewer() {
+    let own = Rules { max_voters: 1, ..rules() };
+    let three = seen(&well(&[1, 2, 3]), &[]);
+    let mut state = ClusterState::default();
+    assert_eq!(decide(&three, &own.in_force(&state)), None, "nothing is adopted yet");
+    let (name, one) = MAX_VOTERS.with(1);
+    state.settings.insert(name, one);
+    state.announced_settings.insert(domain::NodeId(4), std::sync::Arc::new([MAX_VOTERS.with(3)].into()));
+    assert_eq!(decide(&three, &own.in_force(&state)), None, "one member asks for three");
+    state.announced_settings.remove(&domain::NodeId(4));
+    assert_eq!(decide(&three, &own.in_force(&state)), voters(&[1, 2]));
+}
+
+#[test]
 fn a_removal_that_would_cost_the_quorum_is_refused_with_what_to_do() {
     let rules = rules();
     let one_dead = [(1, Is::Well), (2, Is::Well), (3, Is::Dead)];

@@ -34,6 +34,7 @@ pub async fn act(world: &World, fault: &Planned) {
         Class::Kill | Class::KillLeader | Class::KillAll => kill(world, fault, began).await,
         Class::Freeze => freeze(world, fault, began).await,
         Class::Restart => restart(world, fault, began).await,
+        Class::OtherSettings => super::settings::other_settings(world, fault).await,
         Class::Engine => engine(world, fault, began).await,
         Class::Split | Class::CutLeader | Class::OneWay | Class::CutAll => cut(world, fault).await,
         Class::SlowLinks | Class::LossyLinks => link_quality(world, fault).await,

@@ -5,6 +5,7 @@ mod act;
 mod log;
 mod output;
 mod plan;
+mod settings;
 
 pub use act::{MIN_FREE_MIB, act, heal};
 pub use log::shorten_log;
@@ -29,6 +30,8 @@ pub enum Class {
     Freeze,
     /// Shut one process down (`SIGTERM`) and start it again.
     Restart,
+    /// Start one node with settings that would harm the cluster, make it lead, and set them right later.
+    OtherSettings,
     /// Stop the Docker engine of all nodes, with all containers, and start it again.
     Engine,
     /// Cut a minority off from the rest, in both directions.
@@ -76,12 +79,13 @@ impl Lane {
 }
 
 impl Class {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Kill,
         Self::KillLeader,
         Self::KillAll,
         Self::Freeze,
         Self::Restart,
+        Self::OtherSettings,
         Self::Engine,
         Self::Split,
         Self::CutLeader,
@@ -106,6 +110,7 @@ impl Class {
             | Self::KillAll
             | Self::Freeze
             | Self::Restart
+            | Self::OtherSettings
             | Self::Engine
             | Self::ShortenedLog
             | Self::LostDuringCopy => Lane::Process,
@@ -129,6 +134,7 @@ impl Class {
             Self::KillAll => "kill_all",
             Self::Freeze => "freeze",
             Self::Restart => "restart",
+            Self::OtherSettings => "other_settings",
             Self::Engine => "engine",
             Self::Split => "split",
             Self::CutLeader => "cut_leader",
@@ -156,6 +162,7 @@ impl Class {
             Self::CutAll => 1_000..6_000,
             Self::SlowLinks | Self::LossyLinks | Self::SlowDisk => 3_000..9_000,
             Self::FullDisk => 2_000..8_000,
+            Self::OtherSettings => 5_000..10_000,
             Self::Clock => 2_000..9_000,
             Self::FlippedByte => 100..200,
             Self::FullDuringUpload | Self::LostDuringCopy => 7_000..13_000,

@@ -1,0 +1,47 @@
+//! Tells the cluster what this node's files say: its keys for secrets, and its values of the cluster's settings.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use domain::settings::Values;
+use domain::{AnnounceKeys, AnnounceSettings, Command, NodeId, Reply};
+use tokio::time::MissedTickBehavior;
+use vault::Vault;
+
+use crate::replica::Replica;
+
+/// How often to compare them with what the cluster knows.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// Announces both whenever the cluster has something else, until the future is dropped. Each waits until the node is
+/// registered and all nodes know its command.
+pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn Replica, node: NodeId) {
+    let mut tick = tokio::time::interval(CHECK_EVERY);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut changes = vault.changes();
+    loop {
+        let (state, keys) = (replica.state(), vault.ids());
+        let has_settings = state.announced_settings.get(&node) == Some(&settings);
+        let announcements = [
+            ("keys for secrets", state.keys_of(node) == &*keys, Command::from(AnnounceKeys { node, keys })),
+            ("settings", has_settings, AnnounceSettings { node, values: Arc::clone(&settings) }.into()),
+        ];
+        for (what, is_known, command) in announcements {
+            if is_known || !state.nodes.contains(&node) || state.knows(&command).is_err() {
+                continue;
+            }
+            match replica.propose(command).await {
+                Ok(Reply::Refused(refusal)) => {
+                    tracing::warn!(%refusal, "the cluster refused this node's {what}")
+                }
+                Ok(_) => tracing::debug!("announced this node's {what}"),
+                Err(error) => tracing::debug!(%error, "failed to announce this node's {what}; trying again"),
+            }
+        }
+        drop(state);
+        tokio::select! {
+            _ = tick.tick() => {}
+            () = changes.changed() => {}
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Whether this node can work. One that cannot offers no slots, starts no job, and says why.
+
+use std::fmt;
+use std::sync::Arc;
+
+use domain::KeyId;
+use serde::{Deserialize, Serialize};
+
+/// Why a node cannot work. Travels between nodes. Append-only.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Obstacle {
+    DiskFull,
+    MissingKey(KeyId),
+    /// The firewall rules for jobs cannot be set, for this reason.
+    Firewall(String),
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::DiskFull => f.write_str("its disk has less free space than raft.min_free_mib"),
+            Self::MissingKey(key) => {
+                write!(f, "its secrets.key_file lacks the key {key}, which seals the cluster's secrets")
+            }
+            Self::Firewall(why) => write!(f, "it cannot set the firewall rules for jobs: {why}"),
+        }
+    }
+}
+
+impl Obstacle {
+    /// What an operator should do.
+    #[must_use]
+    pub fn advice(&self) -> &'static str {
+        match self {
+            Self::DiskFull => "free space on the disk of its data directory",
+            Self::MissingKey(_) => "give it the key file of the other nodes; it needs no restart",
+            Self::Firewall(_) => {
+                "install iptables on its machine, or set runner.reachable = [\"*\"] to let jobs reach everything"
+            }
+        }
+    }
+}
+
+/// Finds the obstacles of this node. The default finds none.
+#[derive(Clone)]
+pub struct Fitness(Arc<dyn Fn() -> Vec<Obstacle> + Send + Sync>);
+
+impl Fitness {
+    /// `obstacles` is called for each heartbeat and each start of a job, and must not block.
+    pub fn new(obstacles: impl Fn() -> Vec<Obstacle> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(obstacles))
+    }
+
+    #[must_use]
+    pub fn obstacles(&self) -> Vec<Obstacle> {
+        self.0()
+    }
+}
+
+impl Default for Fitness {
+    fn default() -> Self {
+        Self::new(Vec::new)
+    }
+}
+
+impl fmt::Debug for Fitness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Fitness").field(&self.obstacles()).finish()
+    }
+}

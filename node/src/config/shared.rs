@@ -1,0 +1,92 @@
+//! The settings that must be the same on all nodes, as a node announces them (docs/adr/0030).
+
+use domain::settings::{self, Setting, Values};
+
+use super::Config;
+
+impl Config {
+    /// Leaves out credentials, and paths of files, which may differ between machines.
+    #[must_use]
+    pub fn shared_settings(&self) -> Values {
+        let Self { actions, artifacts, caches, cluster, http, leases, mail, queue, raft, storage, .. } =
+            self.clone().masked();
+        let mut allowed: Vec<_> = actions.allowed.iter().map(|name| name.to_lowercase()).collect();
+        allowed.sort();
+        allowed.dedup();
+        let adopted = [
+            settings::ALLOWED_ACTIONS.with(allowed),
+            settings::COMMITS_ONLY.with(actions.commits_only),
+            settings::PREFER_JAVASCRIPT.with(actions.prefer_javascript),
+            settings::ARTIFACT_MIB.with(artifacts.artifact_mib),
+            settings::ARTIFACT_FILES.with(artifacts.files),
+            settings::ARTIFACTS_REPOSITORY_MIB.with(artifacts.repository_mib),
+            settings::CACHES_REPOSITORY_MIB.with(caches.repository_mib),
+            settings::DEAD_AFTER_MS.with(cluster.dead_after_ms),
+            settings::MAX_VOTERS.with(cluster.max_voters as u64),
+            settings::PUBLIC_URL.with(http.public_url.trim_end_matches('/').to_owned()),
+            settings::MAX_OPEN_JOBS.with(queue.max_open_jobs.into()),
+            settings::RETENTION_HOURS.with(queue.retention_hours),
+            settings::COPY_TIMEOUT_MS.with(storage.copy_timeout_ms),
+            settings::REPLICAS.with(storage.replicas.into()),
+        ];
+        let compared = [
+            Setting::new("leases.leader_ms").with(leases.leader_ms),
+            Setting::new("leases.node_ms").with(leases.node_ms),
+            Setting::new("mail.from").with(mail.from),
+            Setting::new("mail.url").with(mail.url),
+            Setting::new("mail.user").with(mail.user),
+            Setting::new("raft.election_ms").with(raft.election_ms),
+            Setting::new("raft.heartbeat_ms").with(raft.heartbeat_ms),
+            Setting::new("raft.log_segment_mib").with(raft.log_segment_mib),
+            Setting::new("raft.min_free_mib").with(raft.min_free_mib),
+            Setting::new("raft.propose_timeout_ms").with(raft.propose_timeout_ms),
+            settings::BUCKET.with(storage.bucket.trim_end_matches('/').to_owned()),
+        ];
+        adopted.into_iter().chain(compared).collect()
+    }
+}
+
+/// Whether each node uses its own value, because it needs it before it has the cluster's state, or together with its
+/// own credentials. Such a setting is only compared.
+#[must_use]
+pub fn is_only_compared(name: &str) -> bool {
+    name == settings::BUCKET.name
+        || ["leases.", "mail.", "raft."].iter().any(|section| name.starts_with(section))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_setting_that_must_be_the_same_on_all_nodes_is_announced() {
+        let announced = Config::default().shared_settings();
+        let (mut section, mut is_section_shared, mut comment) = ("", false, String::new());
+        let reference = include_str!("../../../config/reference.toml");
+        let mut missing = Vec::new();
+        for line in reference.lines() {
+            if let Some(words) = line.strip_prefix('#') {
+                comment += words;
+                continue;
+            }
+            let is_shared = std::mem::take(&mut comment).contains("the same on all nodes");
+            if let Some(name) = line.strip_prefix('[') {
+                (section, is_section_shared) = (name.trim_end_matches(']'), is_shared);
+            } else if let Some((key, _)) = line.split_once(" = ").filter(|_| is_shared || is_section_shared) {
+                missing
+                    .extend(Some(format!("{section}.{key}")).filter(|name| !announced.contains_key(&**name)));
+            }
+        }
+        assert_eq!(missing, ["mail.password_file", "storage.bucket_options"]);
+    }
+
+    #[test]
+    fn spelling_makes_no_difference_and_passwords_are_not_announced() {
+        let (mut one, mut other) = (Config::default(), Config::default());
+        one.actions.allowed = vec!["actions/*".to_owned(), "Docker/login-action".to_owned()];
+        other.actions.allowed = vec!["docker/login-action".to_owned(), "actions/*".to_owned()];
+        (one.http.public_url, other.http.public_url) = ("https://ci/".to_owned(), "https://ci".to_owned());
+        (one.mail.url, other.mail.url) = ("smtp://a:one@mail".to_owned(), "smtp://a:two@mail".to_owned());
+        assert_eq!(one.shared_settings(), other.shared_settings());
+    }
+}
