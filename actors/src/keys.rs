@@ -9,41 +9,41 @@ use vault::{Purpose, sealed_with};
 
 use crate::secrets::kept;
 
-/// How many members have each key.
-struct Holders {
-    by_key: BTreeMap<KeyId, usize>,
-    /// Members with any key.
-    nodes: usize,
-}
+/// The keys of each member that has any.
+struct Holders<'a>(Vec<&'a [KeyId]>);
 
-impl Holders {
-    /// Counts `node` with the keys `own`, which may be newer than its announcement. Lost nodes do not count.
-    fn count(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Self {
+impl<'a> Holders<'a> {
+    /// Takes `node` with the keys `own`, which may be newer than its announcement. Lost nodes do not count.
+    fn new(state: &'a ClusterState, node: NodeId, own: &'a [KeyId]) -> Self {
         let is_other = |id: &NodeId| *id != node && state.nodes.get(id).is_some_and(|other| !other.lost);
         let others = state.secret_keys.iter().filter(|(id, _)| is_other(id)).map(|(_, keys)| &**keys);
-        let mut holders = Self { by_key: BTreeMap::new(), nodes: 0 };
-        for keys in others.chain([own]).filter(|keys| !keys.is_empty()) {
-            holders.nodes += 1;
-            keys.iter().for_each(|key| *holders.by_key.entry(*key).or_default() += 1);
-        }
-        holders
+        Self(others.chain([own]).filter(|keys| !keys.is_empty()).collect())
     }
 
-    fn of(&self, key: KeyId) -> usize {
-        self.by_key.get(&key).copied().unwrap_or(0)
+    fn keys(&self) -> BTreeSet<KeyId> {
+        self.0.iter().flat_map(|keys| keys.iter().copied()).collect()
+    }
+
+    fn count(&self, key: KeyId) -> usize {
+        self.0.iter().filter(|keys| keys.contains(&key)).count()
     }
 
     fn most_have(&self, key: KeyId) -> bool {
-        self.of(key) * 2 > self.nodes
+        self.count(key) * 2 > self.0.len()
+    }
+
+    fn one_has_all(&self, wanted: &[KeyId]) -> bool {
+        self.0.iter().any(|keys| wanted.iter().all(|key| keys.contains(key)))
     }
 }
 
 /// A key that a node needs for its work and lacks: the one that seals most secrets, or another one that is in use
-/// and that most members have.
+/// and that most members have. If no member has all of those, only the first counts.
 #[must_use]
 pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<KeyId> {
-    let holders = Holders::count(state, node, own);
-    if holders.by_key.keys().all(|key| own.contains(key)) {
+    let holders = Holders::new(state, node, own);
+    let held = holders.keys();
+    if held.iter().all(|key| own.contains(key)) {
         return None;
     }
     // A node without a key file can build public repositories whose jobs have no secrets.
@@ -52,12 +52,17 @@ pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<
     };
     let mut secrets = BTreeMap::<KeyId, usize>::new();
     for one in kept(state).filter(|one| is_needed(one.purpose)) {
-        if let Some(key) = sealed_with(&one.sealed.0).filter(|key| holders.of(*key) > 0) {
+        if let Some(key) = sealed_with(&one.sealed.0).filter(|key| held.contains(key)) {
             *secrets.entry(key).or_default() += 1;
         }
     }
-    let main = secrets.iter().max_by_key(|(key, count)| (**count, holders.of(**key))).map(|(key, _)| *key);
-    secrets.into_keys().find(|key| !own.contains(key) && (main == Some(*key) || holders.most_have(*key)))
+    let (&main, _) = secrets.iter().max_by_key(|(key, count)| (**count, holders.count(**key)))?;
+    let mut needed: Vec<_> =
+        secrets.into_keys().filter(|key| *key == main || holders.most_have(*key)).collect();
+    if !holders.one_has_all(&needed) {
+        needed = vec![main];
+    }
+    needed.into_iter().find(|key| !own.contains(key))
 }
 
 /// Whether a node may seal secrets: it can open those of the cluster, and the others could open its own.
@@ -70,8 +75,8 @@ pub fn may_seal(state: &ClusterState, node: NodeId, own: &[KeyId]) -> bool {
 #[must_use]
 pub fn is_first_key_common(state: &ClusterState, node: NodeId, own: &[KeyId]) -> bool {
     let Some(first) = own.first().copied() else { return false };
-    let holders = Holders::count(state, node, own);
-    let is_commonest = holders.by_key.values().all(|count| *count <= holders.of(first));
+    let holders = Holders::new(state, node, own);
+    let is_commonest = holders.keys().into_iter().all(|key| holders.count(key) <= holders.count(first));
     holders.most_have(first) || is_commonest
 }
 

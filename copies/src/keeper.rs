@@ -200,7 +200,9 @@ impl ClusterStorage {
     async fn collect_regularly(&self) -> Infallible {
         loop {
             sleep(COLLECT_EVERY).await;
-            if self.parts.bucket.is_none() || !self.parts.replica.leadership().borrow().is_me {
+            if !self.uses_bucket(&self.parts.replica.state())
+                || !self.parts.replica.leadership().borrow().is_me
+            {
                 continue;
             }
             match self.collect_bucket(COLLECT_EVERY).await {

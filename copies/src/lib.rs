@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use buckets::Bucket;
-use domain::{Blob, ClusterState, NodeId, Place, settings};
+use domain::{Blob, ClusterState, NodeId, Place, Release, settings};
 use raft_store::replica::SharedReplica;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
@@ -128,9 +128,19 @@ impl ClusterStorage {
 
     /// How many copies must remain when this node gives up its own. None if it may give up none.
     fn replicas_to_keep(&self, state: &ClusterState) -> Option<u8> {
-        let may_delete =
-            state.may_delete_by(&settings::REPLICAS) && !state.deviates(self.parts.node, &settings::BUCKET);
+        let may_delete = state.may_delete_by(&settings::REPLICAS) && self.has_the_agreed_bucket(state);
         may_delete.then(|| self.parts.replicas.max(state.largest(&settings::REPLICAS) as u8))
+    }
+
+    /// Also true if neither this node nor the cluster has a bucket.
+    fn has_the_agreed_bucket(&self, state: &ClusterState) -> bool {
+        state.may_delete_by(&settings::BUCKET) && !state.deviates(self.parts.node, &settings::BUCKET)
+    }
+
+    /// Whether this node moves blobs to its bucket. Other nodes could not read them from one that only it has.
+    #[must_use]
+    pub fn uses_bucket(&self, state: &ClusterState) -> bool {
+        self.parts.bucket.is_some() && (state.release < Release::THIRD || self.has_the_agreed_bucket(state))
     }
 
     /// How long the end of an attempt waits for the copies of its output.

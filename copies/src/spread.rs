@@ -50,7 +50,7 @@ impl ClusterStorage {
         if spread.places.is_empty() {
             spread.places.push(self.here());
         }
-        if self.parts.bucket.is_some()
+        if self.uses_bucket(&self.parts.replica.state())
             && !spread.places.contains(&Place::Bucket)
             && !self.is_suspect(Place::Bucket)
         {

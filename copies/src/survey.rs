@@ -51,12 +51,14 @@ impl ClusterStorage {
     #[must_use]
     pub fn health(&self, state: &ClusterState) -> Health {
         let (replicas, mut health) = (Replicas::new(state, self.replicas(state)), Health::default());
+        let uses_bucket = self.uses_bucket(state);
         for (_, Copies { size, places, .. }) in state.copies.iter().filter(|(_, copies)| !*copies.forgotten) {
             let is_available = places.iter().any(|place| state.is_live(*place));
             health.blobs += 1;
             health.bytes += size;
             health.unavailable += u64::from(!is_available);
-            health.under_replicated += u64::from(is_available && self.lacks_copies(&replicas, places));
+            health.under_replicated +=
+                u64::from(is_available && lacks_copies(uses_bucket, &replicas, places));
         }
         for (id, _) in state.open_logs.iter().filter(|(id, _)| !state.logs.contains(id)) {
             let ended = state.attempts.get(id).filter(|attempt| attempt.outcome.is_some());
@@ -117,6 +119,7 @@ impl ClusterStorage {
 
     pub(crate) fn duties(&self, state: &ClusterState) -> Duties {
         let (replicas, mut duties) = (Replicas::new(state, self.replicas(state)), Duties::default());
+        let uses_bucket = self.uses_bucket(state);
         let kept = self.replicas_to_keep(state).map(|keep| Replicas::new(state, keep));
         for (blob, places) in blobs(state) {
             let first = places.iter().copied().find(|place| state.is_live(*place));
@@ -125,7 +128,7 @@ impl ClusterStorage {
                 continue;
             }
             duties.stored_bytes += blob.size;
-            if self.lacks_copies(&replicas, places) {
+            if lacks_copies(uses_bucket, &replicas, places) {
                 duties.spread.extend((first == Some(self.here())).then_some(blob));
             } else if kept.and_then(|kept| kept.surplus(&blob.digest, places)) == Some(self.parts.node) {
                 duties.surplus.push(blob);
@@ -138,11 +141,8 @@ impl ClusterStorage {
     pub(crate) fn own_blobs(&self, state: &ClusterState) -> Vec<Blob> {
         blobs(state).filter(|(_, places)| places.contains(&self.here())).map(|(blob, _)| blob).collect()
     }
+}
 
-    fn lacks_copies(&self, replicas: &Replicas<'_>, places: &[Place]) -> bool {
-        match self.parts.bucket {
-            Some(_) => !places.contains(&Place::Bucket),
-            None => !replicas.are_enough(places),
-        }
-    }
+fn lacks_copies(uses_bucket: bool, replicas: &Replicas<'_>, places: &[Place]) -> bool {
+    if uses_bucket { !places.contains(&Place::Bucket) } else { !replicas.are_enough(places) }
 }

@@ -89,3 +89,28 @@ async fn verify_needs_no_cluster_and_refuses_any_change() {
         assert_eq!(fs::read(&path).unwrap(), bytes);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_refuses_a_retention_that_would_delete_its_runs() {
+    let node = Alone::with(|config| config.queue.retention_hours = 8760).await;
+    node.store().applied().wait_for(|_| !node.store().state().settings.is_empty()).await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let (file, config) = (dir.path().join("a.backup"), dir.path().join("node.toml"));
+    let (file, config) = (file.to_str().unwrap(), config.to_str().unwrap());
+    assert_eq!(take(&node, &[file]).await.code, 0);
+    node.stop().await;
+    for (hours, code) in [(720, 4), (8760, 0)] {
+        let data = dir.path().join("data");
+        let text = format!(
+            "node.data_dir = {data:?}\ncluster.advertise = 'here:7071'\nqueue.retention_hours = {hours}\n"
+        );
+        fs::write(config, text).unwrap();
+        let done = troupe(&[], "", &["cluster", "restore", file, "--config", config]).await;
+        assert_eq!(
+            (done.code, done.stderr.contains("from 8760 to 720")),
+            (code, code == 4),
+            "{}",
+            done.stderr
+        );
+    }
+}

@@ -46,6 +46,8 @@ impl Engine {
         // Measuring can take minutes, and a low disk needs no sizes.
         if !disk.is_some_and(|disk| self.budget.is_low(disk)) {
             self.measure_volumes(&mut evictor.volumes).await;
+            // Somebody may have started a container meanwhile.
+            self.touch_what_is_in_use(needed).await?;
         }
         let mut items = self.ledger.items();
         items.retain(|item| !shared.contains(&item.id));

@@ -61,7 +61,8 @@ impl Cluster {
 
     /// Makes a node's `storage.replicas` the cluster's, as if all voters had it.
     fn adopt_replicas_of(&self, n: u64) {
-        let values = [domain::settings::REPLICAS.with(self.node(n).parts().replicas.into())];
+        let replicas = domain::settings::REPLICAS.with(self.node(n).parts().replicas.into());
+        let values = [replicas, domain::settings::BUCKET.with(String::new())];
         self.apply(domain::AnnounceSettings { node: NodeId(n), values: Arc::new(values.into()) });
         self.apply(domain::AdoptSettings { nodes: vec![NodeId(n)] });
     }

@@ -17,7 +17,8 @@ const MAX_LOST_ITEMS: usize = 1000;
 pub(super) async fn get(api: &Api) -> Answer {
     let Health { blobs, bytes, under_replicated, unavailable, unsealed_logs } =
         count(api, ClusterStorage::health).await?;
-    let (replicas, bucket) = (api.storage.replicas(&api.store.state()), api.storage.parts().bucket.is_some());
+    let state = api.store.state();
+    let (replicas, bucket) = (api.storage.replicas(&state), api.storage.uses_bucket(&state));
     json(
         StatusCode::OK,
         &StorageView { replicas, bucket, blobs, bytes, under_replicated, unavailable, unsealed_logs },

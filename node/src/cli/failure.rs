@@ -124,6 +124,11 @@ pub enum Failure {
     Backup { path: PathBuf, source: raft_store::backup::BackupError },
     #[error("cannot verify {}: {source}", path.display())]
     Unverified { path: PathBuf, source: raft_store::backup::BackupError },
+    #[error(
+        "refusing to shorten queue.retention_hours from {hours} to {own}, which would delete runs at the first start; \
+         set it to {hours} in the configuration, and shorten it afterwards if you want to. Nothing was changed"
+    )]
+    ShorterRetention { own: u64, hours: u64 },
     #[error("{addr} sent an incomplete or invalid backup: {why}; nothing was kept")]
     NoBackup { addr: String, why: String },
     #[error(transparent)]
@@ -214,6 +219,7 @@ impl Failure {
             | Self::NoAttempt { .. }
             | Self::NoArtifact { .. } => 3,
             Self::Exists { .. }
+            | Self::ShorterRetention { .. }
             | Self::NoToken
             | Self::Links(links::Error::Exists { .. })
             | Self::Recover(RecoverError::NotEmpty { .. }) => REFUSED,

@@ -7,7 +7,7 @@ use raft_store::NodeAddress;
 use raft_store::recovery::{Found, Recovery};
 use serde_json::json;
 
-use super::{Failure, join, lost_output, table};
+use super::{Failure, join, lost_output, restore, table};
 use crate::api::dto::LostOutputView;
 use crate::config::Config;
 use crate::server::{self, Error};
@@ -40,6 +40,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
         );
         return Ok(NOT_DONE);
     }
+    restore::check_retention(&state, &config)?;
     let me = NodeAddress { name: config.node.name.clone(), cluster_addr: join::address(&config)? };
     let cluster = recovery.carry_out(me, crate::api::now()).await?;
     show(&found, node, Some(cluster), &lost, json)?;

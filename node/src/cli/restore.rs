@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use actors::secrets::kept;
 use domain::ClusterState;
+use domain::settings::{RETENTION_HOURS, Value};
 use raft_store::NodeAddress;
 use raft_store::backup::{Backup, BackupError};
 use serde_json::json;
@@ -41,6 +42,7 @@ pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     let unusable = |source| Failure::Backup { path: file.clone(), source };
     let backup = Backup::open(file).map_err(unusable)?;
     let (contents, beside) = (backup.contents(), Beside::of(backup.contents()));
+    check_retention(backup.state(), &config)?;
     let sealed = unopened(backup.state(), &vault(&config)?);
     let data = &config.node.data_dir;
     let in_data = |source| Error::DataDir { path: data.clone(), source };
@@ -90,6 +92,16 @@ pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
         );
     }
     Ok(0)
+}
+
+/// A cluster of one node follows its own configuration at once, so a shorter retention would delete the runs that
+/// are being saved.
+pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(), Failure> {
+    let own = config.queue.retention_hours;
+    match state.settings.get(&RETENTION_HOURS.name.into()) {
+        Some(&Value::Number(hours)) if own < hours => Err(Failure::ShorterRetention { own, hours }),
+        _ => Ok(()),
+    }
 }
 
 fn warn(lost: &LostOutputView, sealed: &[String]) {

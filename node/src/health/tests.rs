@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use actors::checkup::Checkup;
+use actors::fitness::Obstacle;
 use actors::keys::{may_seal, missing_key};
 use domain::{
     Access, BootId, Capacity, ClusterId, ClusterState, Command, DeliveryId, Entry, Event, EventKind, KeyId,
@@ -93,6 +94,9 @@ fn tolerated_failures_count_the_voters_that_answer_and_keep_up() {
     assert_eq!([1, 3, 5].map(|voters| tolerated(&well(voters))), [0, 1, 2]);
     let mut facts = well(5);
     assert!(found(&facts).is_empty());
+    checkup(&mut facts, 4).obstacles = vec![Obstacle::DiskFull];
+    assert_eq!(tolerated(&facts), 1);
+    checkup(&mut facts, 4).obstacles.clear();
     checkup(&mut facts, 4).quarantine = Some("its log is a copy".to_owned());
     assert_eq!(
         (tolerated(&facts), found(&facts)),
@@ -181,12 +185,14 @@ fn delivery_is_stuck_after_five_minutes() {
 fn only_nodes_without_the_key_of_the_cluster_stop_working_or_sealing() {
     let (right, wrong, none): (&[_], &[_], &[_]) = (&[RIGHT], &[WRONG], &[]);
     // The keys of three nodes, the keys that seal secrets, and then who lacks a key and who may seal.
-    let cases: [(_, &[_], _, _); 7] = [
+    let cases: [(_, &[_], _, _); 8] = [
         ([right, wrong, right], &[RIGHT], [false, true, false], [true, false, true]),
         ([right, wrong, right], &[], [false; 3], [true, false, true]),
         // A secret that the odd node has sealed does not stop the others.
         ([right, wrong, right], &[RIGHT, WRONG], [false, true, false], [true, false, true]),
         ([right, wrong, wrong], &[RIGHT], [false, true, true], [false; 3]),
+        // No node has both keys. One still works.
+        ([right, wrong, right], &[RIGHT, WRONG, WRONG], [true, false, true], [false; 3]),
         // A key that is lost stops nobody.
         ([right, right, right], &[WRONG], [false; 3], [true; 3]),
         ([right, none, right], &[RIGHT], [false; 3], [true, false, true]),

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use actors::checkup::Checkup;
+use actors::fitness::Obstacle;
 use domain::{ClusterState, LogIndex, NodeId, Timestamp};
 
 /// Names beyond this number are only counted.
@@ -36,6 +37,11 @@ pub(crate) struct MemberFacts {
 }
 
 impl MemberFacts {
+    fn stores_entries(&self) -> bool {
+        let is_sound = |it: &Checkup| it.quarantine.is_none() && !it.obstacles.contains(&Obstacle::DiskFull);
+        self.answers && self.checkup.as_ref().is_none_or(is_sound)
+    }
+
     pub(super) fn applied(&self) -> Option<LogIndex> {
         self.checkup.as_ref()?.hashes.keys().next_back().copied()
     }
@@ -49,10 +55,7 @@ impl Facts {
     /// How many more voters may fail.
     fn tolerated_failures(&self) -> usize {
         let voters = || self.members.iter().filter(|member| member.votes);
-        let is_sound =
-            |member: &MemberFacts| member.checkup.as_ref().is_none_or(|it| it.quarantine.is_none());
-        let working =
-            voters().filter(|member| member.answers && is_sound(member) && !self.is_behind(member)).count();
+        let working = voters().filter(|member| member.stores_entries() && !self.is_behind(member)).count();
         if self.has_leader { working.saturating_sub(voters().count() / 2 + 1) } else { 0 }
     }
 }

@@ -8,7 +8,7 @@ use openraft::alias::VoteOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
-use super::rules::{Answer, Bound, bound};
+use super::rules::{Answer, Bound, bound, needed_learners};
 use super::{Quarantine, Stage};
 use crate::LogStore;
 use crate::connection::Connection;
@@ -93,10 +93,14 @@ impl Inquiry<'_> {
                 None => Some(own.voter_ids().collect()),
             };
             if let Some(voters) = voters {
-                if let Some(bound) = bound(me, &voters, &answers) {
+                let learners = needed_learners(me, &voters, nodes.keys().copied());
+                if let Some(bound) = bound(me, &voters, &answers)
+                    && learners.iter().all(|id| answers.contains_key(id))
+                {
                     return bound;
                 }
-                let silent = voters.iter().filter(|id| **id != me && !answers.contains_key(id));
+                let silent =
+                    voters.iter().chain(&learners).filter(|id| **id != me && !answers.contains_key(id));
                 let names = silent.filter_map(|id| nodes.get(id)).map(|node| node.name.clone());
                 self.quarantine.enter(Stage::Asking(names.collect()));
             }

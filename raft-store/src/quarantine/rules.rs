@@ -23,6 +23,17 @@ pub(super) struct Bound {
     pub last: LastEntry,
 }
 
+/// The members that must answer besides a majority of the voters. The only voter commits by itself, so any learner
+/// may have an entry that it has lost.
+pub(super) fn needed_learners(
+    me: u64,
+    voters: &BTreeSet<u64>,
+    members: impl Iterator<Item = u64>,
+) -> Vec<u64> {
+    let is_only_voter = voters.iter().all(|id| *id == me);
+    members.filter(|id| is_only_voter && *id != me).collect()
+}
+
 /// None while more answers are needed.
 pub(super) fn bound(me: u64, voters: &BTreeSet<u64>, answers: &BTreeMap<u64, Answer>) -> Option<Bound> {
     // Nobody knows more than all of them together.
@@ -73,6 +84,12 @@ mod tests {
     fn majority_must_include_its_leader() {
         assert_eq!(bound_of(5, 5, &[2, 3, 4], &[]), None);
         assert_eq!(bound_of(5, ME, &[2, 3, 4], &[]), Some(4));
+    }
+
+    #[test]
+    fn only_voter_needs_all_learners() {
+        assert_eq!(needed_learners(ME, &[ME].into(), 1..=3), [2, 3]);
+        assert_eq!(needed_learners(ME, &[ME, 2, 3].into(), 1..=4), [0; 0]);
     }
 
     #[test]
