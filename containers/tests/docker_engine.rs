@@ -40,7 +40,7 @@ async fn missing_image_at_start_is_not_the_jobs_fault() -> Result {
     let bench = Bench::new(23, DockerOptions::default())?;
     bench.plan("true", 500)?;
     let error = bench.executor.start(bench.spec("troupe/never-there:local", 0)).await;
-    assert!(matches!(&error, Err(Error::Machine { why, .. }) if why.contains("No such image")), "{error:?}");
+    assert!(matches!(&error, Err(Error::ImageGone(why)) if why.contains("No such image")), "{error:?}");
     Ok(())
 }
 

@@ -176,7 +176,9 @@ async fn copy_replaces_an_original_that_has_less() {
 
 #[tokio::test]
 async fn copy_brings_back_a_sealed_log_whose_only_node_is_lost() {
-    let cluster = Cluster::new(3);
+    // No value is adopted, so each node uses its own.
+    let cluster = Cluster::of_first_release(3, |_| {});
+    cluster.apply(domain::RaiseRelease { to: domain::Release::THIRD });
     cluster.start(1, |parts| parts.replicas = 1);
     let (_others, mut job) = (keep(&cluster, &[2, 3]), Job::start(&cluster));
     job.write(0, "a");

@@ -97,7 +97,7 @@ impl Cluster {
             },
             version: "0.3.0".to_owned(),
         }));
-        if self.node(n).parts().replica.state().release == Release::THIRD {
+        if !self.state().settings.is_empty() {
             self.adopt_replicas_of(n);
         }
     }
