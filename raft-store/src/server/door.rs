@@ -41,8 +41,14 @@ impl Server {
         if self.belongs(from, peer) || self.members.is_vouched_for(from, peer).await {
             return None;
         }
+        let who = match namesake {
+            Some((id, _)) => format!(
+                "you are node {from:016x} with the certificate of {peer}, but {peer} is node {id:016x}"
+            ),
+            None => format!("{peer}, node {from:016x}, is no member of this cluster"),
+        };
         Some(format!(
-            "{peer}, node {from:016x}, is no member of this cluster as far as {me} knows. If `troupe cluster members` lists that id, {me} \
+            "{who} as far as {me} knows. If `troupe cluster members` lists {from:016x}, {me} \
              was away: start a member that it knows, or run `troupe cluster reseed --config FILE` on {me}. Otherwise \
              run that command on {peer}",
             me = self.me.name
