@@ -34,7 +34,7 @@ impl Prometheus {
         let targets: Vec<_> = cluster.nodes.iter().map(Node::metrics).collect();
         let config = cluster.dir.path().join("prometheus.yml");
         let text = format!(
-            "global: {{ scrape_interval: 200ms, scrape_timeout: 200ms, evaluation_interval: 200ms }}\n\
+            "global: {{ scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s }}\n\
              rule_files: ['{RULES}']\n\
              scrape_configs: [{{ job_name: troupe, static_configs: [{{ targets: {targets:?} }}] }}]\n"
         );
