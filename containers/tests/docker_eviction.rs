@@ -207,3 +207,48 @@ async fn built_image_goes_with_its_stages_but_without_its_base() -> Result {
     assert!(!is_here(&name)? && is_here(IMAGE)?);
     Ok(())
 }
+
+#[tokio::test]
+async fn steps_of_a_build_go_and_a_base_that_has_lost_its_tag_stays() -> Result {
+    let mut bench = Bench::new(47, DockerOptions::default())?;
+    bench.restart(LOW_DISK)?;
+    let container = said(&["create", &format!("--label=troupe.node={}", bench.node), IMAGE, "true"])?;
+    let tag = format!("base-{}:1", bench.node);
+    let base = said(&["commit", &container, &tag])?;
+    bench.images.extend([tag.clone(), base.clone()]);
+    let action = bench.action("action", "")?;
+    fs::write(action.join("Dockerfile"), format!("FROM {tag}\nENV A=1\nENV B=2\n"))?;
+    let name = bench.executor.build_image(&action, "Dockerfile", Resources::default(), &|_| {}).await?;
+    let history = said(&["history", "--quiet", "--no-trunc", &name])?;
+    let steps: Vec<_> = history.lines().take_while(|id| *id != base).collect();
+    assert!(steps.len() > 2, "{history}");
+    said(&["tag", IMAGE, &tag])?;
+    // The last step is an item of its own, and waits for the image that is built on it.
+    let removed = [names(bench.evict(&[]).await?), names(bench.evict(&[]).await?)].concat();
+    assert!(removed.contains(&name), "{removed:?}");
+    for step in steps {
+        assert!(!is_here(step)?, "{step}");
+    }
+    assert!(is_here(&base)?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn image_that_somebody_else_pulls_by_digest_stays() -> Result {
+    let mut bench = Bench::new(48, DockerOptions::default())?;
+    let registry = bench.registry()?;
+    let (ours, theirs) = (bench.push(&registry, "ours")?, format!("{registry}/theirs"));
+    said(&["tag", &ours, &theirs])?;
+    said(&["push", &theirs])?;
+    let digests = said(&["inspect", "--format={{range .RepoDigests}}{{println .}}{{end}}", &ours])?;
+    let digest = digests.lines().find(|name| name.starts_with(&theirs)).ok_or("no digest")?;
+    said(&["rmi", &ours, &theirs])?;
+    bench.restart(LOW_DISK)?;
+    bench.executor.ensure_image(&ours).await?;
+    bench.images.push(digest.to_owned());
+    said(&["pull", digest])?;
+    assert_eq!(bench.evict(&[]).await?, []);
+    said(&["rmi", digest])?;
+    assert_eq!(names(bench.evict(&[]).await?), [ours]);
+    Ok(())
+}

@@ -3,7 +3,7 @@
 //! A build gets no more than a job: its steps have the job's limits and run in a network behind the firewall
 //! guard that no job and no other build is in. It can use the images that a job without credentials can use.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -108,7 +108,8 @@ impl Engine {
             return Ok(name);
         }
         let number = self.builds.begin();
-        let text = read.with(&self.bases(&read).await?);
+        let bases = self.bases(&read).await?;
+        let (text, bases) = (read.with(&bases), bases.into_values().collect());
         let network = self.network(network_of_build(self.node, number.number)).await?;
         let options = query::BuildImageOptions {
             dockerfile: dockerfile.to_owned(),
@@ -118,10 +119,11 @@ impl Engine {
             networkmode: Some(network),
             ..Default::default()
         };
-        self.build_once(options, &text, &parcel.files, resources, lines).await?;
+        self.build_once(options, (&text, &bases), &parcel.files, resources, lines).await?;
         let missing = || Error::Unreachable("the build ended, but the image is missing".to_owned());
         let id = self.images.here(&name).await?.ok_or_else(missing)?;
         self.ledger.add(Kind::Image, &id, [name.clone()]);
+        self.ledger.add_bases(&id, &bases);
         self.ledger.touch(Kind::Image, &id);
         Ok(name)
     }
@@ -157,7 +159,7 @@ impl Engine {
     async fn build_once(
         &self,
         options: query::BuildImageOptions,
-        text: &str,
+        (text, bases): (&str, &BTreeSet<String>),
         files: &File,
         resources: Resources,
         lines: Lines<'_>,
@@ -175,6 +177,7 @@ impl Engine {
             // Each stage leaves an image, and all but the last have neither a name nor a label.
             if let Some(stage) = part.aux.as_ref().and_then(|image| image.id.as_deref()) {
                 self.images.claim(stage, before.as_ref()).await?;
+                self.ledger.add_bases(stage, bases);
             }
             if let Some(text) = text_of(part) {
                 lines(text.into_bytes());

@@ -10,7 +10,7 @@ use bollard::query_parameters as query;
 
 use super::super::Error;
 use super::blame::{request_error, status};
-use super::images::real_names;
+use super::images::{names_of, real_names};
 use super::{Engine, NODE, build, ledger, volume_sizes};
 use crate::eviction::{self, DiskSpace, Eviction, Item, Kind, Usage};
 
@@ -82,19 +82,19 @@ impl Engine {
         Ok(tokio::task::spawn_blocking(measure).await.unwrap_or_default())
     }
 
-    /// Makes the ledger agree with the engine. Returns the ids of the images that somebody else has tagged.
+    /// Makes the ledger agree with the engine. Returns the ids of the images that somebody else has named.
     async fn update_ledger(&self) -> Result<BTreeSet<String>, Error> {
         let before = self.ledger.items();
         let (mut present, mut shared) = (BTreeSet::new(), BTreeSet::new());
         let images = self.docker.list_images(None::<query::ListImagesOptions>).await;
         for image in images.map_err(|e| request_error("list images", &e))? {
-            let tags = real_names(image.repo_tags);
-            let built: Vec<_> = tags.iter().filter(|tag| tag.starts_with(build::HOST)).cloned().collect();
+            let names = real_names([image.repo_tags, image.repo_digests].concat());
+            let built: Vec<_> = names.iter().filter(|name| name.starts_with(build::HOST)).cloned().collect();
             if !built.is_empty() && image.labels.get(NODE) == Some(&self.node.to_string()) {
                 self.ledger.add(Kind::Image, &image.id, built);
             }
             self.ledger.set_size(Kind::Image, &image.id, u64::try_from(image.size).unwrap_or(0));
-            if tags.iter().any(|tag| !self.ledger.has_tag(&image.id, tag)) {
+            if names.iter().any(|name| !self.ledger.has_name(&image.id, name)) {
                 shared.insert(image.id.clone());
             }
             present.insert(image.id);
@@ -137,16 +137,14 @@ impl Engine {
 
     /// Returns the item's name, or None if it stays because it is wanted after all.
     async fn remove_item(&self, item: &Item) -> Result<Option<String>, Error> {
-        let (mut names, mut digests) = (Vec::new(), Vec::new());
+        let (mut names, mut steps) = (Vec::new(), Vec::new());
         if item.kind == Kind::Image {
             let Some(image) = self.images.find(&item.id).await? else { return Ok(None) };
-            names = real_names(image.repo_tags.unwrap_or_default());
-            digests = real_names(image.repo_digests.unwrap_or_default());
-            if names.iter().any(|tag| !self.ledger.has_tag(&item.id, tag)) {
+            (names, steps) = (names_of(&image), self.steps_of(&item.id).await?);
+            if names.iter().any(|name| !self.ledger.has_name(&item.id, name)) {
                 return Ok(None);
             }
         }
-        names.extend(digests);
         names.push(item.id.clone());
         // A job that asks for the item from now on waits, and then brings it again.
         let turns: Vec<_> = names.iter().map(|name| self.images.turn(name)).collect();
@@ -156,24 +154,54 @@ impl Engine {
         if self.ledger.last_use(item.kind, &item.id) != Some(item.used) {
             return Ok(None);
         }
-        // The engine deletes an image with its last name. It answers when all files are deleted.
-        let docker = &self.images.patient;
+        // The engine deletes an image with its last name.
         for name in &names {
-            let removed: Result<(), Bollard> = match item.kind {
-                Kind::Image => {
-                    docker.remove_image(name, None::<query::RemoveImageOptions>, None).await.map(drop)
-                }
-                Kind::Volume => docker.remove_volume(name, None::<query::RemoveVolumeOptions>).await,
-            };
-            match removed {
-                // A container uses it, or another image is built on it.
-                Err(e) if status(&e) == Some(409) => return Ok(None),
-                Err(e) if status(&e) != Some(404) => {
-                    return Err(request_error("remove an image or volume", &e));
-                }
-                _ => {}
+            if !self.remove_if_unused(item.kind, name).await? {
+                return Ok(None);
+            }
+        }
+        for id in steps {
+            let is_nameless = self.images.find(&id).await?.is_some_and(|step| names_of(&step).is_empty());
+            if !is_nameless || !self.remove_if_unused(Kind::Image, &id).await? {
+                break;
             }
         }
         Ok(names.first().cloned())
+    }
+
+    /// The images that the steps of a build left, last first, back to its base or an earlier stage. The engine's own
+    /// pruning would also take a base that has lost its tag.
+    async fn steps_of(&self, id: &str) -> Result<Vec<String>, Error> {
+        let history = self
+            .docker
+            .image_history(id)
+            .await
+            .map_err(|e| request_error("list the steps of an image", &e))?;
+        let bases = self.ledger.bases(id);
+        // The steps of a pulled image have the id `<missing>`.
+        let is_step = |step: &String| {
+            step.starts_with("sha256:")
+                && !bases.contains(step)
+                && self.ledger.last_use(Kind::Image, step).is_none()
+        };
+        Ok(history.into_iter().skip(1).map(|step| step.id).take_while(is_step).collect())
+    }
+
+    /// Returns false if a container uses it, or another image is built on it.
+    async fn remove_if_unused(&self, kind: Kind, name: &str) -> Result<bool, Error> {
+        // The engine answers when all files are deleted.
+        let docker = &self.images.patient;
+        let removed: Result<(), Bollard> = match kind {
+            Kind::Image => {
+                let alone = query::RemoveImageOptions { noprune: true, ..Default::default() };
+                docker.remove_image(name, Some(alone), None).await.map(drop)
+            }
+            Kind::Volume => docker.remove_volume(name, None::<query::RemoveVolumeOptions>).await,
+        };
+        match removed {
+            Err(e) if status(&e) == Some(409) => Ok(false),
+            Err(e) if status(&e) != Some(404) => Err(request_error("remove an image or volume", &e)),
+            _ => Ok(true),
+        }
     }
 }

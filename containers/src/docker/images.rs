@@ -40,7 +40,7 @@ pub(super) struct Images {
     turns: Mutex<HashMap<String, Weak<Turn>>>,
 }
 
-/// The ids and tags that the engine has and this node did not bring.
+/// The ids, tags and digests that the engine has and this node did not bring.
 #[derive(Debug)]
 pub(super) struct Foreign(BTreeSet<String>);
 
@@ -48,6 +48,11 @@ pub(super) struct Foreign(BTreeSet<String>);
 pub(super) fn real_names(mut names: Vec<String>) -> Vec<String> {
     names.retain(|name| !name.starts_with("<none>"));
     names
+}
+
+/// The tags and digests of an image.
+pub(super) fn names_of(image: &ImageInspect) -> Vec<String> {
+    real_names(image.repo_tags.iter().chain(&image.repo_digests).flatten().cloned().collect())
 }
 
 impl Images {
@@ -195,7 +200,8 @@ impl Images {
         });
         let mut names = BTreeSet::new();
         for image in all.ok()? {
-            names.extend(image.repo_tags.into_iter().filter(|tag| !self.ledger.has_tag(&image.id, tag)));
+            let all = image.repo_tags.into_iter().chain(image.repo_digests);
+            names.extend(all.filter(|name| !self.ledger.has_name(&image.id, name)));
             if self.ledger.last_use(Kind::Image, &image.id).is_none() {
                 names.insert(image.id);
             }
@@ -206,10 +212,9 @@ impl Images {
     /// Records that this node brought an image, unless it was here before, under whatever name.
     pub(super) async fn claim(&self, image: &str, before: Option<&Foreign>) -> Result<(), Error> {
         let Some(found) = self.find(image).await? else { return Ok(()) };
-        let id = found.id.unwrap_or_default();
+        let (names, id) = (names_of(&found), found.id.unwrap_or_default());
         if let Some(Foreign(foreign)) = before.filter(|Foreign(foreign)| !foreign.contains(&id)) {
-            let tags = real_names(found.repo_tags.unwrap_or_default());
-            self.ledger.add(Kind::Image, &id, tags.into_iter().filter(|tag| !foreign.contains(tag)));
+            self.ledger.add(Kind::Image, &id, names.into_iter().filter(|name| !foreign.contains(name)));
         }
         self.ledger.touch(Kind::Image, &id);
         self.ledger.save().await;

@@ -1,7 +1,7 @@
 //! Remembers which images and volumes this node brought, and when they were last used. A pulled image cannot get a
 //! label, so nothing else tells it from an image of somebody else.
 //!
-//! The file has one line for each: `image ID USED BYTES TAG...` or `volume NAME USED BYTES`.
+//! The file has one line for each: `image ID USED BYTES NAME... from=BASE...` or `volume NAME USED BYTES`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,9 +23,14 @@ pub(super) struct Ledger {
 struct Entry {
     used: u64,
     bytes: u64,
-    /// The tags that this node gave an image. Any other tag means that somebody else wants it.
-    tags: BTreeSet<String>,
+    /// The tags and digests that this node gave an image. Any other name means that somebody else wants it.
+    names: BTreeSet<String>,
+    /// The ids of the images that a build started from. They are not part of what it made.
+    bases: BTreeSet<String>,
 }
+
+/// Marks a base in the file. No name of an image has an equals sign.
+const BASE: &str = "from=";
 
 /// Microseconds since 1970. The order of uses must survive a restart, so this is no monotonic clock.
 pub(super) fn now() -> u64 {
@@ -50,12 +55,23 @@ impl Ledger {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that this node brought something, or gave it more tags. What is new counts as used now.
-    pub(super) fn add(&self, kind: Kind, id: &str, tags: impl IntoIterator<Item = String>) {
+    /// Records that this node brought something, or gave it more names. What is new counts as used now.
+    pub(super) fn add(&self, kind: Kind, id: &str, names: impl IntoIterator<Item = String>) {
         let mut entries = self.entries();
         let entry =
             entries.entry((kind, id.to_owned())).or_insert_with(|| Entry { used: now(), ..Entry::default() });
-        entry.tags.extend(tags);
+        entry.names.extend(names);
+    }
+
+    /// Does nothing for an image that this node did not bring.
+    pub(super) fn add_bases(&self, id: &str, bases: &BTreeSet<String>) {
+        self.entries()
+            .entry((Kind::Image, id.to_owned()))
+            .and_modify(|entry| entry.bases.extend(bases.clone()));
+    }
+
+    pub(super) fn bases(&self, id: &str) -> BTreeSet<String> {
+        self.entries().get(&(Kind::Image, id.to_owned())).map(|entry| entry.bases.clone()).unwrap_or_default()
     }
 
     /// Records a use. Does nothing for what this node did not bring.
@@ -80,9 +96,9 @@ impl Ledger {
         self.entries().get(&(kind, id.to_owned())).map(|entry| entry.used)
     }
 
-    /// Whether this node gave the image this tag.
-    pub(super) fn has_tag(&self, id: &str, tag: &str) -> bool {
-        self.entries().get(&(Kind::Image, id.to_owned())).is_some_and(|entry| entry.tags.contains(tag))
+    /// Whether this node gave the image this tag or digest.
+    pub(super) fn has_name(&self, id: &str, name: &str) -> bool {
+        self.entries().get(&(Kind::Image, id.to_owned())).is_some_and(|entry| entry.names.contains(name))
     }
 
     pub(super) fn items(&self) -> Vec<Item> {
@@ -107,8 +123,9 @@ impl Ledger {
     fn write(&self) -> std::io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
-        let line = |((kind, id), Entry { used, bytes, tags }): (&(Kind, String), &Entry)| {
-            tags.iter().fold(format!("{} {id} {used} {bytes}", kind.as_str()), |line, tag| line + " " + tag)
+        let line = |((kind, id), Entry { used, bytes, names, bases }): (&(Kind, String), &Entry)| {
+            let words = names.iter().cloned().chain(bases.iter().map(|base| format!("{BASE}{base}")));
+            words.fold(format!("{} {id} {used} {bytes}", kind.as_str()), |line, word| line + " " + &word)
         };
         let current: Vec<String> = self.entries().iter().map(line).collect();
         if current != *saved {
@@ -124,7 +141,14 @@ fn parse(line: &str) -> Option<((Kind, String), Entry)> {
     let (kind, id) = (words.next()?, words.next()?);
     let kind = Kind::ALL.into_iter().find(|known| known.as_str() == kind)?;
     let (used, bytes) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-    Some(((kind, id.to_owned()), Entry { used, bytes, tags: words.map(str::to_owned).collect() }))
+    let mut entry = Entry { used, bytes, ..Entry::default() };
+    for word in words {
+        match word.strip_prefix(BASE) {
+            Some(base) => entry.bases.insert(base.to_owned()),
+            None => entry.names.insert(word.to_owned()),
+        };
+    }
+    Some(((kind, id.to_owned()), entry))
 }
 
 #[cfg(test)]
@@ -135,10 +159,11 @@ mod tests {
     fn stored_lines_are_read_and_written_unchanged_and_damaged_ones_are_dropped() -> std::io::Result<()> {
         let dir = tempfile::tempdir()?;
         let file = dir.path().join("brought");
-        let stored = "image sha256:a 5 70 a:1 b:2\nvolume troupe-data 6 80\n";
+        let stored = "image sha256:a 5 70 a:1 b:2 from=sha256:z\nvolume troupe-data 6 80\n";
         std::fs::write(&file, format!("image sha256:b soon\n{stored}"))?;
         let ledger = Ledger::open(Some(file.clone()));
-        assert!(ledger.has_tag("sha256:a", "b:2") && !ledger.has_tag("sha256:a", "c:3"));
+        assert!(ledger.has_name("sha256:a", "b:2") && !ledger.has_name("sha256:a", "c:3"));
+        assert_eq!(ledger.bases("sha256:a"), ["sha256:z".to_owned()].into());
         assert_eq!(ledger.last_use(Kind::Volume, "troupe-data"), Some(6));
         ledger.touch(Kind::Image, "sha256:foreign");
         ledger.write()?;
