@@ -79,7 +79,7 @@ fn course(spec: JobSpec) -> Told {
             .map(|(name, json)| ((*name).to_owned(), from_json(json).unwrap()))
             .collect(),
         facts: pairs(&[("GITHUB_REF", "refs/heads/main")]),
-        secrets: vec!["s3cr3t!".to_owned()],
+        secrets: ["s3cr3t!".to_owned()].into(),
     };
     Told { course: Course::new(given), files: Files(RefCell::default()), seen: vec![], notes: vec![] }
 }

@@ -63,7 +63,7 @@ impl Given {
     ) -> Result<Self, String> {
         let mut known = Vec::new();
         Self::made(parts, (attempt, slot), (workspace, directories), (variables, tokens, &mut known))
-            .map_err(|why| without(why, known))
+            .map_err(|why| without(&why, &known))
     }
 
     /// Does the work of [`Given::read`]. Adds secrets to `opened` as soon as they are known, because an error
@@ -213,12 +213,23 @@ impl Given {
     }
 }
 
-/// Replaces these secrets in a text by `***`.
-fn without(words: String, mut secrets: Vec<String>) -> String {
-    secrets.retain(|secret| !secret.is_empty());
-    // Replace longer secrets first, because one may contain another.
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    secrets.iter().fold(words, |words, secret| words.replace(secret.as_str(), "***"))
+/// Replaces these secrets in a text by `***`. Searches only the original text: a secret `*` would multiply the stars.
+fn without(words: &str, secrets: &[String]) -> String {
+    let mut is_secret = vec![false; words.len()];
+    for secret in secrets {
+        words
+            .match_indices(secret.as_str())
+            .for_each(|(at, found)| is_secret[at..at + found.len()].fill(true));
+    }
+    let mut shown = String::new();
+    for (at, character) in words.char_indices() {
+        if !is_secret[at] {
+            shown.push(character);
+        } else if at == 0 || !is_secret[at - 1] {
+            shown.push_str("***");
+        }
+    }
+    shown
 }
 
 /// Whether debug lines are wanted. Set in a secret, as on GitHub.
@@ -239,5 +250,17 @@ fn secrets(parts: &Parts, state: &ClusterState, of: Option<(RepoId, JobId)>, eve
     match (parts.secrets.get(), of) {
         (Some(secrets), Some(of)) if !event.from_fork => secrets(state, of, event),
         _ => JobSecrets::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_replaced_once_also_if_they_overlap_or_are_stars() {
+        let mut secrets = ["", "äb", "bc", "b"].map(str::to_owned).to_vec();
+        secrets.extend(vec!["*".to_owned(); 40]);
+        assert_eq!(without("b: xäbcy ö", &secrets), "***: x***y ö");
     }
 }

@@ -51,7 +51,7 @@ async fn take_up(root: &Path, directories: &Directories) -> std::result::Result<
         node: String::new(),
         contexts: Vec::new(),
         facts: Vec::new(),
-        secrets: Vec::new(),
+        secrets: [].into(),
     };
     let leading = (Lead::new(given), events, Some(Listening::default()));
     let logs = LogStore::new(root.to_owned(), 1 << 20);

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use globset::{GlobBuilder, GlobMatcher};
 use rustix::fs::{FileType, OFlags};
 use sha2::{Digest, Sha256};
+use storage::artifacts::PatternBudget;
 use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -205,11 +206,12 @@ fn open(root: BorrowedFd<'_>, path: &Path) -> io::Result<File> {
 /// Parses patterns, one per line. `!` excludes, `#` starts a comment. An absolute pattern matches only below
 /// `seen`.
 fn read(patterns: &[String], seen: &Path) -> Result<Vec<Pattern>, String> {
-    let mut all = Vec::new();
+    let (mut all, mut budget) = (Vec::new(), PatternBudget::default());
     for line in patterns.iter().flat_map(|text| text.lines()).map(str::trim) {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
+        budget.take(line).map_err(|why| format!("the pattern {line:.200}: {why}"))?;
         let (leaves_out, glob) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
         let glob = match Path::new(glob).strip_prefix(seen).ok().and_then(Path::to_str) {
             Some("") => "**",
@@ -254,6 +256,7 @@ mod tests {
         assert_eq!(bytes, "the matching files have more than 1048576 bytes");
         assert_eq!(of(Bounds { files: 1, ..BOUNDS }, &on), "more than 1 files match");
         assert_eq!(of(Bounds { time: Duration::ZERO, ..BOUNDS }, &on), "timed out after 0 seconds");
+        assert!(hash(dir.path(), &[&"{".repeat(4000)]).ends_with("more than 32 pairs of braces"));
         on.cancel();
         assert_eq!(of(BOUNDS, &on), "cancelled");
         Ok(())

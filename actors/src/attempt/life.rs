@@ -86,9 +86,15 @@ impl Life {
         let variables =
             kept.await.unwrap_or_else(|join| Err(std::io::Error::other(join))).map_err(trouble)?;
         let token = parts.token(attempt, &directories.root).await.map_err(trouble)?;
-        let given = Given::read(&parts, attempt, task.slot, (&workspace, &directories), (&variables, token))
-            .map_err(|why| Finished::bare(Outcome::Failed, why))?;
-        let lead = Lead::new(given.course(&workspace));
+        let input = (Arc::clone(&parts), task.slot, workspace.clone(), directories.clone());
+        // Both evaluate expressions, which can take seconds.
+        let read = tokio::task::spawn_blocking(move || {
+            let (parts, slot, workspace, directories) = input;
+            let given = Given::read(&parts, attempt, slot, (&workspace, &directories), (&variables, token))?;
+            Ok((Lead::new(given.course(&workspace)), given))
+        });
+        let read = read.await.unwrap_or_else(|join| Err(format!("cannot prepare the job: {join}")));
+        let (lead, given) = read.map_err(|why| Finished::bare(Outcome::Failed, why))?;
         let (events, progress) = (plan::events(&given.spec), task.progress.clone());
         let leading = (lead, events, given.listening());
         let tap = Tap::open(&parts.logs, attempt, &directories.spool, leading, progress).await.map_err(

@@ -7,6 +7,41 @@ use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 
 use super::Error;
 
+/// Each pattern becomes regular expressions, which take some hundred times its size.
+const MAX_PATTERNS: usize = 2000;
+const MAX_TOTAL_BYTES: usize = 128 * 1024;
+/// The longest path that Linux takes.
+const MAX_PATTERN_BYTES: usize = 4096;
+/// `globset` recurses for each level of braces.
+const MAX_BRACES: usize = 32;
+
+/// Counts the patterns of one list.
+#[derive(Debug, Default)]
+pub struct PatternBudget {
+    patterns: usize,
+    bytes: usize,
+}
+
+impl PatternBudget {
+    /// Call this before a pattern is compiled.
+    ///
+    /// # Errors
+    /// The limit that it exceeds, in words.
+    pub fn take(&mut self, pattern: &str) -> Result<(), String> {
+        self.patterns += 1;
+        self.bytes += pattern.len();
+        if pattern.len() > MAX_PATTERN_BYTES {
+            Err(format!("it has more than {MAX_PATTERN_BYTES} bytes"))
+        } else if pattern.matches('{').count() > MAX_BRACES {
+            Err(format!("it has more than {MAX_BRACES} pairs of braces"))
+        } else if self.patterns > MAX_PATTERNS || self.bytes > MAX_TOTAL_BYTES {
+            Err(format!("the list has more than {MAX_PATTERNS} patterns or {MAX_TOTAL_BYTES} bytes"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
 /// All globs are relative to the same directory, or all are absolute.
 #[derive(Debug)]
 pub(crate) struct Globs {
@@ -40,7 +75,10 @@ impl Globs {
     pub(super) fn below<'a>(
         patterns: impl IntoIterator<Item = (bool, &'a Path, &'a str)>,
     ) -> Result<Self, Error> {
+        let mut budget = PatternBudget::default();
         let rules = patterns.into_iter().map(|(chooses, base, pattern)| {
+            let too_large = |why| Error::BadPattern { pattern: pattern.chars().take(200).collect(), why };
+            budget.take(pattern).map_err(too_large)?;
             let head =
                 base.iter().map(|part| part.to_string_lossy().into_owned()).chain(head(pattern)).collect();
             let depth = if pattern.contains("**") { usize::MAX } else { base.join(pattern).iter().count() };
@@ -146,6 +184,22 @@ mod tests {
         assert!(globs(".")?.matches(Path::new("any/thing")));
         assert!(!globs("!x")?.matches(Path::new("y")), "nothing was chosen");
         assert!(matches!(globs("a[").err(), Some(Error::BadPattern { .. })));
+        Ok(())
+    }
+
+    #[test]
+    fn patterns_that_would_exhaust_stack_or_memory_are_refused() -> Result<(), Error> {
+        let nested = |depth| format!("{}a{}", "{b,".repeat(depth), "}".repeat(depth));
+        assert!(globs(&nested(MAX_BRACES))?.matches(Path::new("a")));
+        assert!(globs(&"a\n".repeat(MAX_PATTERNS))?.matches(Path::new("a")));
+        for (text, limit) in [
+            (nested(MAX_BRACES + 1), "32 pairs of braces"),
+            (nested(50_000), "4096 bytes"),
+            ("a\n".repeat(340_000), "2000 patterns"),
+            (format!("{}\n", "a".repeat(4000)).repeat(33), "131072 bytes"),
+        ] {
+            assert!(globs(&text).is_err_and(|error| error.to_string().contains(limit)), "{limit}");
+        }
         Ok(())
     }
 

@@ -24,6 +24,7 @@ use std::path::Path;
 
 pub use extract::write_file;
 pub use from_zip::pack_zip;
+pub use globs::PatternBudget;
 pub use layout::{Layout, Shared};
 pub use manifest::Entry;
 pub use pack::Watcher;

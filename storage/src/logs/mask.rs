@@ -39,7 +39,7 @@ struct Node {
 pub(super) struct Mask {
     patterns: BTreeSet<Vec<u8>>,
     bytes: usize,
-    nodes: Arc<[Node]>,
+    nodes: Arc<Vec<Node>>,
     /// Children of the root, by byte.
     first: Arc<[u32; 256]>,
 }
@@ -51,7 +51,12 @@ pub(super) struct State(u32);
 impl Default for Mask {
     fn default() -> Self {
         let root = Node { fail: 0, child: NONE, sibling: NONE, depth: 0, found: 0, byte: 0 };
-        Self { patterns: BTreeSet::new(), bytes: 0, nodes: Arc::new([root]), first: Arc::new([NONE; 256]) }
+        Self {
+            patterns: BTreeSet::new(),
+            bytes: 0,
+            nodes: Arc::new(vec![root]),
+            first: Arc::new([NONE; 256]),
+        }
     }
 }
 
@@ -106,8 +111,10 @@ impl Mask {
     }
 
     fn build(&mut self) {
-        let (mut nodes, mut first) = (vec![self.nodes[0]], [NONE; 256]);
-        nodes[0].child = NONE;
+        // The old nodes go first, because they may take 100 MiB.
+        self.nodes = Self::default().nodes;
+        let (mut nodes, mut first) = (Vec::with_capacity(self.bytes + 1), [NONE; 256]);
+        nodes.push(self.nodes[0]);
         for pattern in &self.patterns {
             let mut at = 0;
             for byte in pattern {
@@ -133,7 +140,7 @@ impl Mask {
                 next = node.sibling;
             }
         }
-        (self.nodes, self.first) = (nodes.into(), Arc::new(first));
+        (self.nodes, self.first) = (Arc::new(nodes), Arc::new(first));
     }
 
     /// Processes one byte. Returns the length of the longest secret that ends with it, or 0.

@@ -22,7 +22,7 @@ fn fails(name: &str, spec: JobSpec, written: impl Fn(u32) -> Written, words: &st
         node: "/n".to_owned(),
         contexts: Vec::new(),
         facts: Vec::new(),
-        secrets: Vec::new(),
+        secrets: [].into(),
     };
     let reason = BOUND.check(name, 0, || {
         let mut course = Course::new(given);

@@ -43,7 +43,14 @@ fn case(evaluator: &mut Evaluator<'_>, arguments: &[Node]) -> Result<Value, Erro
 
 fn contains(of: &Value, item: &Value) -> bool {
     match items(of) {
-        Some(array) => array.items.iter().any(|one| item.equals(one)),
+        Some(array) => {
+            // Converted once, because a long text would be read again for each item.
+            let number = Value::Number(item.as_number());
+            array.items.iter().any(|one| match (item, one) {
+                (Value::String(_), Value::Null | Value::Boolean(_) | Value::Number(_)) => number.equals(one),
+                _ => item.equals(one),
+            })
+        }
         None => folded(of, item, |a, b| a.contains(b)),
     }
 }

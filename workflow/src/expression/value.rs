@@ -34,6 +34,8 @@ pub struct Array {
 pub struct Object {
     entries: Vec<(Arc<str>, Value)>,
     places: HashMap<Box<str>, usize>,
+    /// Bytes of the longest name.
+    longest: usize,
     /// Names in folded case whose values are withheld, with the reason.
     withheld: Vec<(String, Arc<str>)>,
 }
@@ -126,7 +128,7 @@ impl Value {
             (Self::Null, Self::Null) => true,
             (Self::Boolean(a), Self::Boolean(b)) => a == b,
             (Self::Number(a), Self::Number(b)) => a == b,
-            (Self::String(a), Self::String(b)) => a == b || fold_case(&a) == fold_case(&b),
+            (Self::String(a), Self::String(b)) => a.chars().map(fold).eq(b.chars().map(fold)),
             (Self::Array(a), Self::Array(b)) => Arc::ptr_eq(&a, &b),
             (Self::Object(a), Self::Object(b)) => Arc::ptr_eq(&a, &b),
             _ => false,
@@ -168,14 +170,15 @@ fn coerce(left: &Value, right: &Value) -> (Value, Value) {
 /// dotless `ı` is not changed.
 #[must_use]
 pub fn fold_case(text: &str) -> String {
-    let fold = |c: char| {
-        let mut upper = c.to_uppercase();
-        match (upper.next(), upper.next()) {
-            (Some(one), None) if c != 'ı' => one,
-            _ => c,
-        }
-    };
     text.chars().map(fold).collect()
+}
+
+fn fold(c: char) -> char {
+    let mut upper = c.to_uppercase();
+    match (upper.next(), upper.next()) {
+        (Some(one), None) if c != 'ı' => one,
+        _ => c,
+    }
 }
 
 impl Object {
@@ -208,12 +211,18 @@ impl Object {
         let place = self.places.entry(fold_case(name).into_boxed_str()).or_insert(at);
         if *place == at {
             self.entries.push((Arc::from(name), value));
+            self.longest = self.longest.max(name.len());
         }
     }
 
     /// Finds a value by its name, without case.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
+        // An index after `*` is looked up in every item, so a long one must not be read each time. Folding keeps
+        // the number of characters, and each has at most four bytes.
+        if name.len() > 4 * self.longest {
+            return None;
+        }
         self.places.get(fold_case(name).as_str()).map(|at| &self.entries[*at].1)
     }
 
@@ -269,6 +278,13 @@ mod tests {
         assert!(!Value::text("ı").equals(&Value::text("I")));
         // By code point, the emoji would come last. Its first UTF-16 unit is less than U+FF5A.
         assert_eq!(Value::text("😀").order(&Value::text("\u{ff5a}")), Some(Ordering::Less));
+    }
+
+    #[test]
+    fn name_is_found_in_a_case_that_takes_more_bytes() {
+        let mut object = Object::default();
+        object.insert("s", Value::Null);
+        assert!(object.get("ſ").is_some() && object.get("sssss").is_none());
     }
 
     #[test]

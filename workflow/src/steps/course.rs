@@ -158,7 +158,11 @@ impl Course {
             Command::Annotate(annotation) => self.annotations.add(open.order.step, annotation),
             Command::Output(name, value) => open.outputs.push((name, value)),
             Command::Refused(name) => open.refused = Some(name),
-            Command::Mask(secret) => self.given.secrets.push(secret),
+            // The log limits the number of masks, but does not count blanks or what only differs in line ends.
+            Command::Mask(secret) if secret.trim().is_empty() => {}
+            Command::Mask(secret) => {
+                self.given.secrets.insert(secret.trim_end_matches(['\r', '\n']).to_owned());
+            }
             Command::State(name, value) => open.states.push((name, value)),
             Command::Stop(_) | Command::Debug | Command::Shown => {}
         }

@@ -1,6 +1,6 @@
 //! The input of a course, and the orders it returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use domain::{ActionSource, JobSpec, Native, Variables};
@@ -26,7 +26,7 @@ pub struct Given {
     /// Environment variables that no step can change.
     pub facts: Variables,
     /// Values that must not reach later jobs or be shown.
-    pub secrets: Vec<String>,
+    pub secrets: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
