@@ -23,6 +23,8 @@ pub const MAX_WORKFLOW_FILES: usize = 100;
 /// For all workflow files of a commit together. One small push can name the same large file many times.
 pub const MAX_WORKFLOWS_BYTES: usize = 8 * 1024 * 1024;
 
+/// No checkout can have a longer path.
+const MAX_PATH_BYTES: usize = 4096;
 /// Suffix of the directory that has the mirrors of a repository's submodules.
 const SUBMODULES: &str = ".submodules";
 /// Mirrors of submodules and actions, and large files, are removed when they have not been used for this
@@ -333,7 +335,12 @@ impl Mirrors {
         path: &str,
     ) -> Result<Option<(String, Vec<u8>)>, Error> {
         let git = Git::new(dir, self.fetch_timeout);
-        let listing = git.run(&["ls-tree", "-z", "-l", "--full-tree", commit, "--", path]).await?;
+        if path.is_empty() || path.len() > MAX_PATH_BYTES {
+            return Ok(None);
+        }
+        // Git would take a colon at the start for the syntax of pathspecs, and fail.
+        let path = format!(":(literal){path}");
+        let listing = git.run(&["ls-tree", "-z", "-l", "--full-tree", commit, "--", &path]).await?;
         let listing = String::from_utf8_lossy(&listing);
         // `MODE TYPE OBJECT SIZE<tab>PATH`
         let Some((facts, _)) = listing.trim_end_matches('\0').split_once('\t') else { return Ok(None) };

@@ -42,6 +42,20 @@ fn wanted(mirrors: &Mirrors, root: &Path, commit: &str, path: &str, depth: u32) 
 }
 
 #[tokio::test]
+async fn no_path_makes_git_fail() -> Result {
+    let server = GitServer::start("on: push\n")?;
+    let commit = server.commit("!first", "text")?;
+    let dir = tempfile::tempdir()?;
+    let mirrors = mirrors(dir.path());
+    mirrors.ensure(&source(&server, "refs/heads/main", &commit)?).await?;
+    assert_eq!(mirrors.read_file(RepoId(7), &commit, "!first").await?, Some(b"text".to_vec()));
+    for path in ["", ":(odd)action.yml", ":!first", "!first/action.yml", &"a".repeat(200_000)] {
+        assert_eq!(mirrors.read_file(RepoId(7), &commit, path).await?, None, "{path:.20}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn commit_is_fetched_incrementally_and_its_workflows_are_read() -> Result {
     let server = GitServer::start("on: push\n")?;
     let dir = tempfile::tempdir()?;

@@ -145,6 +145,9 @@ impl<'a> Library<'a> {
         if let Some(known) = self.pins.borrow().get(&place) {
             return known.clone();
         }
+        if self.pins.borrow().len() >= MAX_FILES {
+            return Pinned::Refused(Missing::too_many());
+        }
         let found = self.files.pin(at);
         self.pins.borrow_mut().insert(place, found.clone());
         found

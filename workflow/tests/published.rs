@@ -82,7 +82,7 @@ fn world(own: &[(&str, &str)]) -> World {
     World { own: Tree::of(own), others: others.into(), prefers_javascript: false }
 }
 
-fn run_of(text: &str, world: &World) -> NewRun {
+fn run_of(text: &str, world: &dyn Files) -> NewRun {
     let (facts, changed) = (Facts::default(), || None);
     let push = Event { commit: "c".repeat(40), ..event(EventKind::Push, "refs/heads/main") };
     let occasion = Occasion { event: &push, only_path: "", facts: &facts, files: world, changed: &changed };
@@ -263,7 +263,7 @@ fn ran(steps: Vec<StepSpec>, went: impl Fn(&str, &What) -> Over) -> (Vec<String>
         node: "/r/node".to_owned(),
         contexts: vec![("github".to_owned(), github)],
         facts: Vec::new(),
-        secrets: Vec::new(),
+        secrets: [].into(),
     });
     let mut seen = Vec::new();
     loop {
@@ -363,7 +363,7 @@ fn container_of_an_action_gets_its_arguments_and_variables() {
         node: "/r/node".to_owned(),
         contexts: Vec::new(),
         facts: Vec::new(),
-        secrets: Vec::new(),
+        secrets: [].into(),
     });
     let Next::Order(order) = course.next(&NoEnvironment) else { panic!() };
     let What::Docker { image, args, env, with, .. } = order.what else { panic!() };
@@ -420,4 +420,26 @@ fn conditions_of_an_action_cannot_ask_for_secrets() {
     bad.others.insert("acme/spy/action.yml", text);
     let run = run_of("on: push\njobs: {a: {runs-on: x, steps: [{uses: acme/spy@v1}]}}\n", &bad);
     assert!(run.error.as_deref().is_some_and(|error| error.contains("secrets")), "{:?}", run.error);
+}
+
+#[test]
+fn number_of_refs_that_are_looked_up_is_limited() {
+    struct Refusing(std::cell::Cell<usize>);
+    impl Files for Refusing {
+        fn file(&self, _: &str) -> Option<Vec<u8>> {
+            None
+        }
+
+        fn pin(&self, _: &Remote) -> Pinned {
+            self.0.set(self.0.get() + 1);
+            Pinned::Refused("it has no such ref".to_owned())
+        }
+    }
+    let job = |job| {
+        let steps: String = (0..200).map(|step| format!("{{uses: a/b@v{job}.{step}}},")).collect();
+        format!("j{job}: {{runs-on: x, steps: [{steps}]}},")
+    };
+    let (jobs, files): (String, _) = ((0..8).map(job).collect(), Refusing(0.into()));
+    assert!(run_of(&format!("on: push\njobs: {{{jobs}}}\n"), &files).error.is_some());
+    assert_eq!(files.0.get(), 512);
 }

@@ -10,6 +10,7 @@ pub(crate) mod tasks;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
@@ -61,8 +62,24 @@ pub(crate) enum Crash {
     Stack,
     #[error("ran out of time (the limit is {MAX_CPU_SECONDS} s of processor time)")]
     Time,
+    #[error("was killed; the machine may be out of memory")]
+    Killed,
     #[error("ended unexpectedly (see the node's log)")]
     Unexpected,
+}
+
+impl Crash {
+    /// The pauses before further tries. The kernel kills a child first when a build has taken all memory, and that
+    /// passes.
+    const fn pauses(self) -> &'static [Duration] {
+        const KILLED: &[Duration] =
+            &[Duration::from_secs(1), Duration::from_secs(10), Duration::from_secs(60)];
+        match self {
+            Self::Time => &[],
+            Self::Killed => KILLED,
+            Self::Memory | Self::Stack | Self::Unexpected => &[Duration::ZERO],
+        }
+    }
 }
 
 impl Isolation {
@@ -73,7 +90,7 @@ impl Isolation {
         Self { children: Some(Arc::new(children)) }
     }
 
-    /// Performs a task. After a crash it tries once more, because something else may have killed the child.
+    /// Performs a task. After a crash it tries again, because something else may have killed the child.
     /// Dropping the future kills the child.
     pub(crate) async fn run<T: Task>(
         &self,
@@ -85,7 +102,7 @@ impl Isolation {
             return output.await.map_err(|_| Error::Crashed(Crash::Unexpected));
         };
         let mut conversation = Conversation::new(encoded(task.into()).await?, repository);
-        let mut has_crashed = false;
+        let mut crashes = 0;
         loop {
             let place = children.places.acquire().await;
             let ending = conversation.with_new_child(&children.program).await;
@@ -93,7 +110,10 @@ impl Isolation {
             match ending {
                 Ok(Ending::Output(output)) => return Ok(output),
                 Ok(Ending::SlowLookup(lookup)) => conversation.finish(lookup).await?,
-                Err(Error::Crashed(crash)) if !has_crashed && crash != Crash::Time => has_crashed = true,
+                Err(Error::Crashed(crash)) if crashes < crash.pauses().len() => {
+                    tokio::time::sleep(crash.pauses()[crashes]).await;
+                    crashes += 1;
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::process::Command;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::messages::{self, Header, Lookup, Request};
 use super::{CHILD_ARGUMENT, Crash, Error, SharedRepository};
@@ -20,6 +20,8 @@ use super::{CHILD_ARGUMENT, Crash, Error, SharedRepository};
 /// A child waits this long for a lookup. It is then killed, and started again when the answer is there, so that a
 /// slow git server keeps no other task from running.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for all its lookups together. Otherwise many that are a little faster would look like a child that hangs.
+const LOOKUPS_TIMEOUT: Duration = Duration::from_secs(60);
 /// For a child that neither ends nor uses its processor time.
 const CHILD_TIMEOUT: Duration = Duration::from_secs(240);
 /// Bytes of a child's error output that are kept.
@@ -96,6 +98,7 @@ impl Conversation {
         mut output: impl AsyncRead + Unpin,
     ) -> io::Result<Result<Ending<T>, Error>> {
         input.write_all(&self.task).await?;
+        let mut left = LOOKUPS_TIMEOUT;
         loop {
             let lookup = match receive(&mut output).await? {
                 Request::Lookup(lookup) => lookup,
@@ -108,7 +111,10 @@ impl Conversation {
             }
             let (asked, repository) = (lookup.clone(), Arc::clone(&self.repository));
             let mut answer = tokio::task::spawn_blocking(move || asked.answer(&*repository));
-            match timeout(LOOKUP_TIMEOUT, &mut answer).await {
+            let began = Instant::now();
+            let answered = timeout(LOOKUP_TIMEOUT.min(left), &mut answer).await;
+            left = left.saturating_sub(began.elapsed());
+            match answered {
                 Ok(answer) => input.write_all(&answer??).await?,
                 Err(_) => return Ok(Ok(Ending::SlowLookup(SlowLookup { lookup, answer }))),
             }
@@ -141,6 +147,8 @@ fn crash(status: Option<&ExitStatus>, errors: &str) -> Crash {
         Crash::Stack
     } else if status.and_then(ExitStatus::signal) == Some(Signal::XCPU.as_raw()) {
         Crash::Time
+    } else if status.and_then(ExitStatus::signal) == Some(Signal::KILL.as_raw()) {
+        Crash::Killed
     } else {
         Crash::Unexpected
     }

@@ -12,7 +12,6 @@ use domain::{
     ClusterState, Command, Delivery, DeliveryId, DeliveryState, Event, EventKind, Fence, NewRun, Refusal,
     Release, Reply, RepoId, Timestamp, Triggers,
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use workflow::NoFiles;
 use workflow::contexts::Facts;
 
@@ -23,7 +22,7 @@ use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::mint::Mint;
 use crate::published::{self, Rules};
 use crate::replica::{ProposeError, SharedReplica};
-use sources::{Error, MAX_WORKFLOWS_BYTES, Mirrors, Source};
+use sources::{Error, Mirrors, Source};
 
 mod ending;
 mod files;
@@ -31,6 +30,7 @@ mod follows;
 mod late;
 mod pins;
 mod retry;
+mod room;
 mod skip;
 mod subject;
 
@@ -38,6 +38,7 @@ use ending::{Ending, Trouble};
 use files::AtCommit;
 use pins::Pins;
 pub(crate) use retry::pause;
+use room::{Reservation, Room};
 use subject::Subject;
 
 /// Where workflow files are read from, and where they are parsed.
@@ -47,26 +48,21 @@ pub struct Sources {
     /// Which actions of other repositories may be used.
     rules: Arc<Rules>,
     isolation: Isolation,
-    /// Limits the workflow files of all deliveries that are being expanded: one permit for each byte.
-    room: Arc<Semaphore>,
+    room: Arc<Room>,
 }
 
 impl Sources {
     #[must_use]
     pub fn new(mirrors: Mirrors, rules: Arc<Rules>, isolation: Isolation) -> Self {
-        Self { mirrors, rules, isolation, room: Arc::new(Semaphore::new(16 * MAX_WORKFLOWS_BYTES)) }
+        Self { mirrors, rules, isolation, room: Arc::default() }
     }
 
-    /// Reads the workflow files of a commit once there is room. They keep their room until the permit is dropped.
-    async fn workflows(
-        &self,
-        repo: RepoId,
-        commit: &str,
-    ) -> Result<(WorkflowFiles, Option<OwnedSemaphorePermit>), Error> {
-        let most = Arc::clone(&self.room).acquire_many_owned(MAX_WORKFLOWS_BYTES as u32).await;
+    /// Reads the workflow files of a commit once there is room. They keep their room until the reservation is dropped.
+    async fn workflows(&self, repo: RepoId, commit: &str) -> Result<(WorkflowFiles, Reservation), Error> {
+        let most = self.room.reserve(repo).await;
         let files = self.mirrors.read_workflows(repo, commit).await?;
         let bytes = files.iter().map(|(_, bytes)| bytes.len()).sum();
-        Ok((files.into(), most.ok().and_then(|mut most| most.split(bytes))))
+        Ok((files.into(), most.reduced_to(bytes)))
     }
 }
 
@@ -105,7 +101,7 @@ struct Files {
     task: Expand,
     around: Arc<AtCommit>,
     isolation: Isolation,
-    _room: Option<OwnedSemaphorePermit>,
+    _room: Reservation,
 }
 
 /// The number that the next run of a repository gets.

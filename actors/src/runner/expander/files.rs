@@ -59,7 +59,7 @@ impl AtCommit {
         Self { head, ..self }
     }
 
-    /// Why an action could not be looked up now.
+    /// Why an action or a file could not be read now.
     pub(super) fn trouble(&self) -> Option<Trouble> {
         self.pins.trouble()
     }
@@ -112,9 +112,11 @@ impl workflow::model::Files for AtCommit {
             return known;
         }
         let read = self.runtime.block_on(self.mirrors.read_file(self.repo, &self.commit, &path));
-        let read = read
-            .inspect_err(|error| tracing::warn!(%error, path, "cannot read a file of a repository"))
-            .ok()?;
+        let noted = |error| {
+            let error = self.pins.noted(error);
+            tracing::warn!(error, path, "cannot read a file of a repository");
+        };
+        let read = read.map_err(noted).ok()?;
         self.read.lock().unwrap_or_else(PoisonError::into_inner).insert(path, read.clone());
         read
     }

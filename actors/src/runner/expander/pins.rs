@@ -48,6 +48,10 @@ impl Pins {
     }
 
     fn look_up(&self, at: &Remote) -> Pinned {
+        // The runs are dropped anyway, and each lookup may take as long as the one that failed.
+        if self.trouble().is_some() {
+            return Pinned::Unknown;
+        }
         let repository = match self.rules.repository(at, &self.shared) {
             Ok(repository) => repository,
             Err(why) => return Pinned::Refused(why),
@@ -70,7 +74,7 @@ impl Pins {
     }
 
     /// Keeps an error that may go away.
-    fn noted(&self, error: Error) -> String {
+    pub(super) fn noted(&self, error: Error) -> String {
         if let Error::Refused { url, source: Refused::Private { .. } | Refused::Never { .. } } = &error {
             return format!(
                 "the server of {url} has an address of a private network; only those in `actions.source` and \
