@@ -27,15 +27,8 @@ pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn 
             ("settings", has_settings, AnnounceSettings { node, values: Arc::clone(&settings) }.into()),
         ];
         for (what, is_known, command) in announcements {
-            if is_known || !state.nodes.contains(&node) || state.knows(&command).is_err() {
-                continue;
-            }
-            match replica.propose(command).await {
-                Ok(Reply::Refused(refusal)) => {
-                    tracing::warn!(%refusal, "the cluster refused this node's {what}")
-                }
-                Ok(_) => tracing::debug!("announced this node's {what}"),
-                Err(error) => tracing::debug!(%error, "failed to announce this node's {what}; trying again"),
+            if !is_known && state.nodes.contains(&node) && state.knows(&command).is_ok() {
+                announce(replica, what, command).await;
             }
         }
         drop(state);
@@ -44,4 +37,14 @@ pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn 
             () = changes.changed() => {}
         }
     }
+}
+
+/// Returns whether the cluster has accepted it. The caller tries again otherwise.
+pub(crate) async fn announce(replica: &dyn Replica, what: &str, command: Command) -> bool {
+    match replica.propose(command).await {
+        Ok(Reply::Refused(refusal)) => tracing::warn!(%refusal, "the cluster refused this node's {what}"),
+        Ok(_) => return true,
+        Err(error) => tracing::debug!(%error, "failed to announce this node's {what}; trying again"),
+    }
+    false
 }

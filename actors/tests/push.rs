@@ -104,6 +104,7 @@ async fn start_on(
         artifacts_quota: None,
         cache: storage::caches::Limits { entries: 1000, bytes: 1 << 30, ratio: 1000 },
         caches_bytes: 1 << 20,
+        budget: containers::eviction::Budget::default(),
         public_url: String::new(),
     };
     let reaper = runner::reaper::Options::default();

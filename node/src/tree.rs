@@ -17,7 +17,7 @@ use actors::runner::{Sources, reaper};
 use actors::supervisor::Policy;
 use actors::{bulk, gateway, queue, runner};
 use buckets::Bucket;
-use containers::eviction::Budget;
+use containers::eviction::{Budget, DiskSpace};
 use containers::init_binary;
 use containers::{DockerExecutor, DockerOptions, Executor, FakeExecutor, Reachable};
 use copies::ClusterStorage;
@@ -240,6 +240,7 @@ fn attempt_options(
         node,
         name,
         attempts,
+        budget: disk_budget(config),
         default_image: config.runner.default_image.clone(),
         engine_image: config.runner.engine_image.clone(),
         images: config.runner.images.clone(),
@@ -271,14 +272,18 @@ fn docker_options(config: &Config, data: &Path) -> DockerOptions {
         engine_capabilities: config.runner.engine_capabilities.clone(),
         private_images: Some(data.join("private-images")),
         ledger: Some(data.join("brought")),
-        budget: Budget {
-            bytes: Some(config.runner.disk_budget_mib << 20).filter(|bytes| *bytes > 0),
-            low: Some(config.runner.disk_low_mib << 20).filter(|bytes| *bytes > 0),
-            // Below this, the node takes no copies from others.
-            reserve: 4 * (config.raft.min_free_mib << 20),
-            ..Budget::default()
-        },
+        budget: disk_budget(config),
         ..DockerOptions::default()
+    }
+}
+
+fn disk_budget(config: &Config) -> Budget {
+    Budget {
+        bytes: Some(config.runner.disk_budget_mib << 20).filter(|bytes| *bytes > 0),
+        low: Some(config.runner.disk_low_mib << 20).filter(|bytes| *bytes > 0),
+        // Below this, the node takes no copies from others.
+        reserve: 4 * (config.raft.min_free_mib << 20),
+        ..Budget::default()
     }
 }
 
@@ -286,9 +291,8 @@ fn traits(node: &config::Node, attempts: &Path) -> Result<NodeTraits, Error> {
     let mut traits = node.traits();
     if traits.disk_mib == 0 {
         // The workspaces may have a disk of their own. Otherwise their directory may not exist yet.
-        let disk = rustix::fs::statvfs(attempts).or_else(|_| rustix::fs::statvfs(&node.data_dir));
-        let disk = disk.map_err(|error| Error::Disk { path: attempts.to_owned(), source: error.into() })?;
-        let total_mib = disk.f_blocks.saturating_mul(disk.f_frsize) >> 20;
+        let disk = DiskSpace::measure(attempts).or_else(|_| DiskSpace::measure(&node.data_dir));
+        let total_mib = disk.map_err(|source| Error::Disk { path: attempts.to_owned(), source })?.total >> 20;
         traits.disk_mib = u32::try_from(total_mib / 4 * 3).unwrap_or(u32::MAX);
     }
     Ok(traits)

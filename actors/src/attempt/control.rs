@@ -283,7 +283,7 @@ mod tests {
         // Preparing again removes everything of the first try.
         all.prepare(ATTEMPT, Fence(7), (b"plan", PERMIT, "{}"))?;
         assert!(entries(&all.workspace)?.is_empty());
-        let trash = Trash::new(root.path());
+        let trash = Trash::new(root.path(), containers::eviction::Budget::default());
         clear(&all.root, Fence(6), &trash)?;
         assert!(all.control.exists(), "an older fence must not clear it");
         clear(&all.root, Fence(7), &trash)?;

@@ -50,6 +50,7 @@ use crate::published::Published;
 use crate::replica::SharedReplica;
 use crate::runner::work::{Finished, Survivor, SurvivorsError, Task, Work};
 use crate::secrets::JobSecrets;
+use containers::eviction::Budget;
 use containers::{Executor, Found, FoundState, Part};
 use copies::ClusterStorage;
 pub use devices::DeviceKind;
@@ -67,6 +68,8 @@ pub struct Options {
     pub name: NodeName,
     /// Has one subdirectory per attempt. The same directory as in [`LogStore`].
     pub attempts: PathBuf,
+    /// Says when the disk of `attempts` is low.
+    pub budget: Budget,
     /// For jobs that name no image.
     pub default_image: String,
     /// Has a Docker engine, for jobs that get their own.
@@ -133,7 +136,7 @@ impl Containers {
         mirrors: Mirrors,
     ) -> Self {
         Self(Arc::new(Parts {
-            trash: Arc::new(Trash::new(&options.attempts)),
+            trash: Arc::new(Trash::new(&options.attempts, options.budget)),
             pinned: PinnedImages::default(),
             options,
             replica: Arc::clone(&storage.parts().replica),

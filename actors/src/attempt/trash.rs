@@ -26,12 +26,14 @@ const RETRY: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub(super) struct Trash {
     directory: PathBuf,
+    /// Says when the disk is low.
+    budget: Budget,
     filled: Notify,
 }
 
 impl Trash {
-    pub(super) fn new(attempts: &Path) -> Self {
-        Self { directory: attempts.join(DIRECTORY), filled: Notify::new() }
+    pub(super) fn new(attempts: &Path, budget: Budget) -> Self {
+        Self { directory: attempts.join(DIRECTORY), budget, filled: Notify::new() }
     }
 
     /// Moves these trees into the trash, or else deletes them. None of them need exist. Blocking.
@@ -55,7 +57,7 @@ impl Trash {
 
     /// Jobs that write faster than the disk deletes must wait in the end, or they would fill it.
     fn is_overfull(&self) -> bool {
-        DiskSpace::measure(&self.directory).is_ok_and(|disk| Budget::default().is_low(disk))
+        DiskSpace::measure(&self.directory).is_ok_and(|disk| self.budget.is_low(disk))
             && fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_some())
     }
 
@@ -137,7 +139,7 @@ mod tests {
     #[test]
     fn tree_is_moved_whole_into_a_private_trash() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (trash, workspace) = (Trash::new(dir.path()), workspace(dir.path())?);
+        let (trash, workspace) = (Trash::new(dir.path(), Budget::default()), workspace(dir.path())?);
         trash.discard([&workspace, &dir.path().join("missing")])?;
         let moved: Vec<_> = fs::read_dir(&trash.directory)?.collect::<io::Result<_>>()?;
         assert!(!workspace.exists() && moved.len() == 1 && moved[0].path().join("modules").exists());
@@ -146,9 +148,24 @@ mod tests {
     }
 
     #[test]
+    fn trash_holds_one_tree_while_the_disk_is_low() -> io::Result<()> {
+        for (low, expected) in [(0, 2), (u64::MAX, 1)] {
+            let dir = tempfile::tempdir()?;
+            let trash = Trash::new(dir.path(), Budget { low: Some(low), ..Budget::default() });
+            for _ in 0..2 {
+                let workspace = workspace(dir.path())?;
+                trash.discard([&workspace])?;
+                assert!(!workspace.exists());
+            }
+            assert_eq!(fs::read_dir(&trash.directory)?.count(), expected);
+        }
+        Ok(())
+    }
+
+    #[test]
     fn tree_that_cannot_be_moved_is_deleted_in_place() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (trash, workspace) = (Trash::new(dir.path()), workspace(dir.path())?);
+        let (trash, workspace) = (Trash::new(dir.path(), Budget::default()), workspace(dir.path())?);
         fs::write(&trash.directory, "in the way")?;
         trash.discard([&workspace])?;
         assert!(!workspace.exists());

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use domain::{AnnounceTraits, ClusterState, Command, JobId, JobState, NodeFacts, Release, Reply};
+use domain::{AnnounceTraits, ClusterState, Command, JobId, JobState, NodeFacts, Release};
 use ractor::ActorProcessingErr;
 
 use super::Shared;
@@ -46,12 +46,7 @@ impl Shared {
 
     /// Returns whether the announcement was applied.
     pub(super) async fn announce(&self, what: &str, command: Command) -> bool {
-        match self.replica.propose(command).await {
-            Ok(Reply::Refused(refusal)) => tracing::warn!(%refusal, "the cluster refused this node's {what}"),
-            Ok(_) => return true,
-            Err(error) => tracing::debug!(%error, "failed to announce this node's {what}; trying again"),
-        }
-        false
+        crate::announce::announce(&*self.replica, what, command).await
     }
 
     /// Whether the planner knows enough about this node.

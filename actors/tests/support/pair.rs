@@ -335,6 +335,7 @@ fn unmade(dir: &std::path::Path, storage: &ClusterStorage, executor: &Arc<dyn Ex
         artifacts_quota: Some(1 << 20),
         cache: storage::caches::Limits { entries: 1000, bytes: 1 << 30, ratio: 1000 },
         caches_bytes: 1 << 20,
+        budget: containers::eviction::Budget::default(),
         public_url: "https://ci.example".to_owned(),
     };
     let mirrors = Mirrors::new(dir.join("mirrors"), PATIENCE * 10);

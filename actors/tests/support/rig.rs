@@ -263,6 +263,7 @@ impl Rig {
             artifacts_quota: None,
             cache: storage::caches::Limits { entries: 1000, bytes: 1 << 30, ratio: 1000 },
             caches_bytes: 1 << 20,
+            budget: containers::eviction::Budget::default(),
             public_url: "https://ci.example".to_owned(),
         };
         let storage =
