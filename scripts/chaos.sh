@@ -20,6 +20,8 @@ readonly ROOT PROGRAM=chaos
 cd "$ROOT"
 # shellcheck source=scripts/lib/common.sh
 source scripts/lib/common.sh
+# shellcheck source=scripts/lib/target.sh
+source scripts/lib/target.sh
 
 readonly PROFILE=${CHAOS_PROFILE:-dev}
 
@@ -27,10 +29,11 @@ main() {
     find_rust
     scripts/docker-up.sh
     scripts/base-image.sh busybox
-    local packages=(-p chaos)
+    local packages=(-p chaos) folder=$PROFILE
     [[ -n ${TROUPE_BIN:-} ]] || packages+=(-p node)
+    [[ $PROFILE != dev ]] || packages=("${SHARED_BUILD[@]}" --bin chaos) folder=debug
     cargo build --quiet --profile "$PROFILE" "${packages[@]}"
-    exec cargo run --quiet --profile "$PROFILE" -p chaos -- "$@"
+    exec "${CARGO_TARGET_DIR:-target}/$folder/chaos" "$@"
 }
 
 main "$@"

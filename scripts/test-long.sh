@@ -10,16 +10,19 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 kills=${1:-1000}
 seeds=${2:-1000}
 
-echo "== $kills kills"
-TROUPE_CRASH_KILLS=$kills cargo test -p crash killed:: -- --nocapture
+# Uses the build of scripts/test.sh. `cargo test -p` would compile the libraries again, with fewer features.
+repeat() { CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo nextest run --workspace --exclude domain --profile long --no-capture -E "$1"; }
+
 echo "== alerts, until they fire"
 TROUPE_ALERTS=firing scripts/test.sh -E 'package(chaos) and test(/^health::/)'
+echo "== $kills kills"
+TROUPE_CRASH_KILLS=$kills repeat 'package(crash) and test(/^killed::/)'
 echo "== $((seeds * 10)) histories of the state machine"
 TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain simulation:: -- --nocapture
 echo "== $((seeds * 10)) histories of the scheduler"
 TROUPE_SIM_SEEDS=$((seeds * 10)) cargo test -p domain scheduling:: -- --nocapture --test-threads 1
 echo "== $((seeds / 50 + 1)) rounds of inputs that multiply"
-TROUPE_ROUNDS=$((seeds / 50 + 1)) cargo test -p memory
+TROUPE_ROUNDS=$((seeds / 50 + 1)) repeat 'package(memory)'
 echo "== $seeds seeds"
 cargo run -p simulation --release -- --seeds "$seeds"
 echo "== planted bugs, each within 200 seeds"
