@@ -245,6 +245,7 @@ impl Engine {
     }
 
     /// A container that was started may have ended already. Starting it again would run the attempt twice.
+    /// The engine locks a container while it starts it, so the answer comes after that.
     async fn was_started(&self, id: &ContainerId) -> Result<bool, Error> {
         let seen = self.docker.inspect_container(&id.0, None).await;
         let seen = seen.map_err(|e| request_error("inspect the container", &e))?;
@@ -416,6 +417,11 @@ impl Executor for DockerExecutor {
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>> {
         async move { self.engine()?.all().await }.boxed()
+    }
+
+    fn has_started(&self, id: &ContainerId) -> BoxFuture<'_, Result<bool, Error>> {
+        let id = id.clone();
+        async move { self.engine()?.was_started(&id).await }.boxed()
     }
 
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>> {

@@ -195,6 +195,11 @@ pub trait Executor: Send + Sync + 'static {
     fn remove(&self, id: &ContainerId) -> BoxFuture<'_, Result<(), Error>>;
     /// All containers of this node.
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>>;
+    /// Whether a container that is listed as [`FoundState::Created`] has started after all. Unlike the list, this
+    /// waits for a start that is under way.
+    fn has_started(&self, _: &ContainerId) -> BoxFuture<'_, Result<bool, Error>> {
+        Box::pin(std::future::ready(Ok(true)))
+    }
     /// Removes the networks of slots from this number on, unless something still uses them.
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>>;
     /// Keeps the firewall rules for jobs in place. Cheap unless they are due to be set again.

@@ -285,7 +285,9 @@ async fn container_without_a_lease_is_created_and_not_started() -> Result {
         let states: Vec<_> = bench.executor.list().await?.into_iter().map(|found| found.state).collect();
         assert_eq!(states, [FoundState::Created]);
     }
+    assert!(!bench.executor.has_started(&bench.executor.list().await?[0].id).await?);
     let id = bench.executor.start(bench.spec(IMAGE, 0)).await?;
+    assert!(bench.executor.has_started(&id).await?);
     assert_eq!(bench.executor.wait(&id).await?.code, 0);
     Ok(())
 }

@@ -32,6 +32,10 @@ impl Life {
             match self.left().await {
                 Some(found) if found.state == FoundState::Created => {
                     self.parts.end_container(self.task.attempt, self.task.fence).await;
+                    // It has started in the last moment. Its first step must not run twice in one attempt.
+                    if self.directories.begun() {
+                        return Err(NoStart::Gone);
+                    }
                 }
                 Some(found) => return Ok((found.id, found.state == FoundState::Paused)),
                 None if self.directories.begun() => return Err(NoStart::Gone),

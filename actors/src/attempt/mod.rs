@@ -227,7 +227,14 @@ impl Parts {
         let all = self.executor.list().await?;
         let same =
             |found: &Found| found.attempt == attempt && found.fence == fence && found.part == Part::Job;
-        Ok(all.into_iter().find(same))
+        let mut found = all.into_iter().find(same);
+        // The engine goes on with a start that a killed process of this node has asked for.
+        if let Some(found) = found.as_mut().filter(|found| found.state == FoundState::Created)
+            && self.executor.has_started(&found.id).await?
+        {
+            found.state = FoundState::Running;
+        }
+        Ok(found)
     }
 
     /// Removes all containers of an attempt, including services and steps. Retries until the executor
