@@ -58,14 +58,17 @@ impl Caller {
         let name = target.map(|(_, name)| name);
         let found = target.and_then(|(id, _)| self.book.find(id));
         let addr = found.as_deref().unwrap_or(addr);
-        let mut link = self.transport.dial(addr, name, self.connect_timeout).await?;
         let meant = target.map(|(id, _)| id).filter(|_| !self.guest);
+        let note = |why: Option<String>| meant.map(|id| self.book.set_refusal(id, why));
+        let mut link =
+            self.transport.dial(addr, name, self.connect_timeout).await.inspect_err(|_| _ = note(None))?;
         let hello = Hello { cluster: self.cluster(), from: self.from, target: meant };
         let greet = async {
             wire::send(&mut link.stream, &hello).await?;
             wire::receive::<Welcome>(&mut link.stream).await
         };
         let welcome = within(self.connect_timeout, greet).await?;
+        note(welcome.refused.clone());
         match welcome.refused {
             None => Ok(link),
             Some(why) => Err(io::Error::new(

@@ -17,12 +17,14 @@ pub enum Error {
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error("invalid node id in {}. {REPAIR}", path.display())]
     Damaged { path: PathBuf },
+    #[error("{} is missing, but the node has a log. Put the file back if you have it. {REPAIR}", path.display())]
+    Missing { path: PathBuf },
 }
 
 /// Reads the node's id, or creates one for a new data directory: 63 random bits, synced before use.
 ///
 /// # Errors
-/// A damaged id is an error and is never replaced.
+/// A damaged id is an error and is never replaced. So is a missing one beside a log: that log belongs to another id.
 pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error> {
     let path = data_dir.join("node-id");
     let failed = |action: &'static str| {
@@ -35,6 +37,9 @@ pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error>
             text.and_then(|text| text.trim().parse().ok()).ok_or(Error::Damaged { path })
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            if disk.list(&data_dir.join("log")).is_ok_and(|files| !files.is_empty()) {
+                return Err(Error::Missing { path });
+            }
             let made = NodeId(Random.next_u64() >> 1);
             let id = if planted::is(Bug::ReuseId) { of_the_directory(data_dir) } else { made };
             whole::make_dir(disk, data_dir).map_err(failed("create"))?;
@@ -68,6 +73,9 @@ mod tests {
         assert_ne!(load_or_create(&LocalDisk, &dir.path().join("other"))?, id);
         fs::write(data.join("node-id"), "not an id")?;
         assert!(matches!(load_or_create(&LocalDisk, &data), Err(Error::Damaged { .. })));
+        fs::create_dir(data.join("log"))?;
+        fs::rename(data.join("node-id"), data.join("log/1.log"))?;
+        assert!(matches!(load_or_create(&LocalDisk, &data), Err(Error::Missing { .. })));
         Ok(())
     }
 }

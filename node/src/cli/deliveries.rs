@@ -30,6 +30,11 @@ enum Command {
         #[command(flatten)]
         limit: Limit,
     },
+    /// Show the state and the runs of a delivery.
+    Show {
+        /// Id of the delivery.
+        id: DeliveryId,
+    },
     /// Cancel a delivery that is not expanded yet, so that it starts no runs.
     Cancel {
         /// Id of the delivery.
@@ -40,7 +45,7 @@ enum Command {
 /// Returns the exit code.
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     match (args.id, args.command) {
-        (Some(id), None) => show(client, id, json).await?,
+        (Some(id), None) | (None, Some(Command::Show { id })) => show(client, id, json).await?,
         (None, None) => list(client, &[], Limit::default(), json).await?,
         (None, Some(Command::List { repo, waiting, limit })) => {
             let filters =
@@ -75,7 +80,7 @@ async fn list(
             one.tries.to_string(),
             one.runs.len().to_string(),
             table::age(Some(one.accepted_at)),
-            table::or_dash(one.reason.lines().next()),
+            table::or_dash(Some(&table::one_line(&one.reason))),
         ]
     };
     Show { noun: "deliveries", columns: &columns, row: &row }.list(client, list, json)

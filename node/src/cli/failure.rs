@@ -29,6 +29,8 @@ pub enum Failure {
     Unreachable { tried: String },
     #[error("invalid address {addr:?}: {why}; use http://HOST:PORT (--addr, TROUPE_ADDR)")]
     Address { addr: String, why: String },
+    #[error("{name} is running, but not with this data directory; check --config, or stop that node first")]
+    StillRuns { name: String },
     #[error("invalid name {found:?}")]
     Name { found: String },
     #[error("invalid token: only visible ASCII characters are allowed (--token, TROUPE_TOKEN)")]
@@ -201,6 +203,7 @@ impl Failure {
                 | ServerError::CaKey(_),
             )
             | Self::Join(JoinError::Address { .. } | JoinError::Name(_)) => 2,
+            Self::StillRuns { .. } => REFUSED,
             Self::Server(ServerError::Removed { .. }) => REMOVED,
             Self::Join(JoinError::Asked(Asked::Unavailable(_))) => UNAVAILABLE,
             Self::Join(

@@ -32,7 +32,8 @@ pub async fn print_problems(client: &Client) -> Result<(), Failure> {
 fn print_findings<'a>(findings: impl Iterator<Item = &'a FindingView>) -> Result<(), Failure> {
     for FindingView { check, severity, problem, advice, .. } in findings {
         table::print("")?;
-        table::print(&format!("{severity} ({check}): {problem}"))?;
+        // It may quote a program, such as git.
+        table::print(&format!("{severity} ({check}): {}", table::one_line(problem)))?;
         table::print(&format!("  to do: {advice}"))?;
     }
     Ok(())

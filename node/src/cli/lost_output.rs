@@ -53,7 +53,7 @@ pub(super) fn list(lost: &LostOutputView) -> Result<(), Failure> {
     table::table(&["attempt", "lost"], lost.items.iter().take(ROWS).map(row))?;
     match (lost.logs + lost.artifacts).saturating_sub(ROWS as u64) {
         0 => Ok(()),
-        more => table::print(&format!("and {more} more; see --json\n")),
+        more => table::print(&format!("and {more} more; see --json")),
     }
 }
 

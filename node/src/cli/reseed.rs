@@ -7,6 +7,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use raft_store::backup::NODE_FILES;
 use reqwest::Method;
@@ -18,6 +19,9 @@ use crate::api::dto::{MemberView, NewToken, TokenMade, TokenRight};
 use crate::config::Config;
 use crate::server::{self, Error};
 
+/// After this many, a node counts as stopped.
+const MISSED_HEARTBEATS: u64 = 5;
+
 /// Replaces a stopped node by a new one of the same name. Fails if the node runs, the cluster refuses to
 /// remove it, or no node can sign the new certificate.
 pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure> {
@@ -26,8 +30,8 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     // Taking the lock would create the directory, and hide a wrong path.
     fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let lock = server::lock(data)?;
-    if let Some(old) = member(client, name).await? {
-        client.call(Method::DELETE, &format!("/v1/cluster/members/{}", escaped(&old)), &json!({})).await?;
+    if let Some(old) = stopped_member(client, &config).await? {
+        client.call(Method::DELETE, &format!("/v1/cluster/members/{}", escaped(&old.id)), &json!({})).await?;
     }
     let wanted = NewToken { name: name.clone(), right: TokenRight::Join, expires_in_seconds: None };
     let made: TokenMade = client.take(client.call(Method::POST, "/v1/tokens", &wanted).await?)?;
@@ -47,11 +51,25 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     Ok(0)
 }
 
-/// Returns the id of the member with this name.
-async fn member(client: &Client, name: &str) -> Result<Option<String>, Failure> {
+/// The member with the name in this configuration. Fails if the leader still hears from it: the file may be that of
+/// another machine.
+async fn stopped_member(client: &Client, config: &Config) -> Result<Option<MemberView>, Failure> {
+    let (name, enough) = (&config.node.name, config.raft.heartbeat_ms * MISSED_HEARTBEATS);
+    let is_heard =
+        |found: &Option<MemberView>| found.as_ref().and_then(|it| it.silent_ms).is_some_and(|ms| ms < enough);
+    let mut found = member(client, name).await?;
+    if is_heard(&found) {
+        // It may have stopped a moment ago.
+        tokio::time::sleep(Duration::from_millis(enough)).await;
+        found = member(client, name).await?;
+    }
+    if is_heard(&found) { Err(Failure::StillRuns { name: name.clone() }) } else { Ok(found) }
+}
+
+async fn member(client: &Client, name: &str) -> Result<Option<MemberView>, Failure> {
     let list: Value = client.get("/v1/cluster/members").await?;
     let members: Vec<MemberView> = client.take(list["items"].clone())?;
-    Ok(members.into_iter().find(|member| member.name == name).map(|member| member.id))
+    Ok(members.into_iter().find(|member| member.name == name))
 }
 
 /// Moves the files of the old id, and `more`, into a new directory. Workspaces, blobs and mirrors stay. Returns

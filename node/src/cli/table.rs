@@ -100,6 +100,12 @@ pub fn plain(text: &str) -> String {
     text.chars().map(|c| if steers(c) { '\u{fffd}' } else { c }).collect()
 }
 
+/// Joins the lines of a text with spaces.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    Vec::from_iter(text.lines().map(str::trim)).join(" ")
+}
+
 /// Returns the text, or `-` if there is none.
 #[must_use]
 pub fn or_dash(text: Option<&str>) -> String {

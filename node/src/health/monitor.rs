@@ -231,7 +231,8 @@ impl Monitor {
             Ok(Ok(_) | Err(CallError::InFlight(_) | CallError::Rejected { .. })) => (true, None),
             Ok(Err(_)) | Err(_) => (false, None),
         };
-        MemberFacts { id, name, votes: role <= Role::Voter, answers, checkup }
+        let refusal = self.own.store.refusal_by(id).filter(|_| !answers);
+        MemberFacts { id, name, votes: role <= Role::Voter, answers, refusal, checkup }
     }
 }
 

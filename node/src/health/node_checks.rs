@@ -42,6 +42,8 @@ pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
         format!("there is no leader: this node reaches {reached} of {voters} voters, itself included");
     let advice = if reached > voters / 2 {
         "wait for the election; if it does not end, read the logs of the voters"
+    } else if facts.members.iter().any(|member| member.refusal.is_some()) {
+        "do what the node that refuses this one says"
     } else {
         "start the missing voters, and check the links to their cluster ports; if they are lost for good, use \
          `troupe cluster recover`"
@@ -50,7 +52,12 @@ pub(super) fn quorum(facts: &Facts) -> Vec<Finding> {
 }
 
 pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
-    let silent = about(&names(facts, |member| !member.answers), |nodes| {
+    let refusing = facts.members.iter().filter_map(|member| {
+        let problem = format!("{} runs, but refuses this node", member.name);
+        let advice = format!("{} says: {}", member.name, member.refusal.as_ref()?);
+        Some(Finding::new(Warning, problem, advice).on(&[&member.name]))
+    });
+    let silent = about(&names(facts, |member| !member.answers && member.refusal.is_none()), |nodes| {
         let advice = "start the node, or check its log, its Docker engine and the links to its cluster port; if it \
                       is gone for good, use `troupe cluster remove`";
         Finding::new(Warning, format!("no answer from {nodes}"), advice)
@@ -63,7 +70,7 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
             "check the node's log and its Docker engine",
         )
     });
-    silent.into_iter().chain(lost).collect()
+    refusing.chain(silent).chain(lost).collect()
 }
 
 pub(super) fn quarantine(facts: &Facts) -> Vec<Finding> {

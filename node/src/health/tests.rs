@@ -46,7 +46,14 @@ fn well(voters: u64) -> Facts {
         apply(&mut facts, Command::RegisterNode(node));
         let hashes = [(16, 7), (20, 8)].into();
         let checkup = Checkup { certificate_expires: far, ca_expires: far, hashes, ..Checkup::default() };
-        facts.members.push(MemberFacts { id, name, votes: true, answers: true, checkup: Some(checkup) });
+        facts.members.push(MemberFacts {
+            id,
+            name,
+            votes: true,
+            answers: true,
+            refusal: None,
+            checkup: Some(checkup),
+        });
     }
     apply(&mut facts, domain::RecordBackup { node: NodeId(1) });
     facts
@@ -218,4 +225,16 @@ fn odd_keys_are_found_even_if_they_stop_nobody() {
     assert_eq!(found(&with_keys(&[&[RIGHT], &[WRONG], &[RIGHT]], &[])), [odd]);
     let lost = "warning keys: most nodes cannot open some secrets of app-2";
     assert_eq!(found(&with_keys(&[&[RIGHT]], &[RIGHT, WRONG])), [lost]);
+}
+
+#[test]
+fn node_that_refuses_this_one_is_not_called_silent_or_lost() {
+    let mut facts = well(3);
+    facts.has_leader = false;
+    facts.members[1..].iter_mut().for_each(|member| (member.answers, member.checkup) = (false, None));
+    facts.members[1].refusal = Some("you belong to another cluster".to_owned());
+    let findings = Verdict::from_facts(&facts).findings;
+    let said = Vec::from_iter(findings.iter().map(|(_, it)| (it.problem.as_str(), it.advice.as_str())));
+    assert!(!said[0].1.contains("recover") && said[2].0 == "no answer from n3", "{said:?}");
+    assert_eq!(said[1], ("n2 runs, but refuses this node", "n2 says: you belong to another cluster"));
 }

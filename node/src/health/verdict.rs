@@ -32,6 +32,8 @@ pub(crate) struct MemberFacts {
     pub(crate) votes: bool,
     /// It answers this node and the leader.
     pub(crate) answers: bool,
+    /// Why it refuses the Raft links of this node.
+    pub(crate) refusal: Option<String>,
     /// None without an answer, and for a node of an earlier release.
     pub(crate) checkup: Option<Checkup>,
 }

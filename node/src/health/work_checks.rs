@@ -31,7 +31,8 @@ pub(super) fn copies(facts: &Facts) -> Vec<Finding> {
     let blobs = |number: u64| format!("{} of logs, artifacts or caches", count(number as usize, "blob"));
     let unavailable = (facts.blobs.unavailable > 0).then(|| {
         let problem = format!("no reachable copy of {}", blobs(facts.blobs.unavailable));
-        Finding::new(Critical, problem, "start the lost nodes; if they are gone for good, remove them and run `troupe cluster forget-lost`")
+        Finding::new(Critical, problem, "start the lost nodes, or reseed removed ones that still have their disks; if they are gone for good, \
+             remove them and run `troupe cluster forget-lost`")
     });
     let missing = facts.copies_missing_since.map(|since| {
         let problem = format!("too few copies of {}", blobs(facts.blobs.under_replicated));

@@ -17,6 +17,8 @@ struct Pages {
     written: BTreeMap<u64, String>,
     /// Announced by members, where that differs from the membership.
     announced: BTreeMap<u64, String>,
+    /// Why members have refused the last link that this node opened to them.
+    refusals: BTreeMap<u64, String>,
 }
 
 impl Book {
@@ -29,7 +31,8 @@ impl Book {
     pub(crate) fn learn<'a>(&self, members: impl Iterator<Item = (&'a u64, &'a NodeAddress)>) {
         let mut pages = self.lock();
         pages.written = members.map(|(id, node)| (*id, node.cluster_addr.clone())).collect();
-        let Pages { written, announced } = &mut *pages;
+        let Pages { written, announced, refusals } = &mut *pages;
+        refusals.retain(|id, _| written.contains_key(id));
         announced.retain(|id, addr| written.get(id).is_some_and(|known| known != addr));
     }
 
@@ -50,6 +53,18 @@ impl Book {
     /// Announced addresses that the membership does not have yet.
     pub(crate) fn announced(&self) -> BTreeMap<u64, String> {
         self.lock().announced.clone()
+    }
+
+    /// Records how the last link to a member began.
+    pub(crate) fn set_refusal(&self, id: u64, why: Option<String>) {
+        match why {
+            Some(why) => self.lock().refusals.insert(id, why),
+            None => self.lock().refusals.remove(&id),
+        };
+    }
+
+    pub(crate) fn refusal(&self, id: u64) -> Option<String> {
+        self.lock().refusals.get(&id).cloned()
     }
 
     /// The latest known address of a member.

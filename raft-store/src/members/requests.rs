@@ -7,7 +7,7 @@ use domain::{Command, Denial, NodeId, NodeName, Reply, Right};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::rules::why_not_remove;
+use super::rules::{Peer, Seen, why_not_remove};
 use super::standing::Standing;
 use super::{Member, Members, MembersError, Role};
 use crate::asked::{Bearer, Source};
@@ -184,10 +184,25 @@ impl Members {
         members
     }
 
+    /// Waits until each other member has answered again, or counts as unreachable. One that has stopped a moment ago
+    /// still looks reachable.
+    async fn roll_call(&self, except: NodeId) -> Option<Seen> {
+        let began = Instant::now();
+        loop {
+            let (seen, _) = self.look()?;
+            let is_open =
+                |peer: &Peer| peer.silent > began.elapsed() && peer.silent <= self.rules.heard_within;
+            if !seen.peers.iter().any(|(id, peer)| *id != except.0 && is_open(peer)) {
+                return Some(seen);
+            }
+            tokio::time::sleep(self.timings.heartbeat / 2).await;
+        }
+    }
+
     /// Removes a member if the others are a safe majority without it. This only records the removal in the
     /// log; the manager of the current leader carries it out.
     pub(super) async fn remove(&self, node: NodeId, bearer: Option<&Bearer>) -> Result<(), MembersError> {
-        let Some((seen, _)) = self.look() else { return Err(MembersError::Unavailable) };
+        let seen = self.roll_call(node).await.ok_or(MembersError::Unavailable)?;
         let state = self.view.current().state.clone();
         if state.removed.contains(&node) {
             return Ok(());

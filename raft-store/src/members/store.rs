@@ -47,6 +47,12 @@ impl Store {
         self.membership().list(self.leads())
     }
 
+    /// Why a member runs, but refuses the links of this node.
+    #[must_use]
+    pub fn refusal_by(&self, node: NodeId) -> Option<String> {
+        self.membership().caller.book.refusal(node.0)
+    }
+
     /// After this long without contact, a node counts as cut off.
     #[must_use]
     pub fn silent_after(&self) -> std::time::Duration {

@@ -19,8 +19,9 @@ use crate::types::TypeConfig;
 type LastEntry = Option<LogIdOf<TypeConfig>>;
 
 /// What every message about damaged data of a node ends with.
-pub(crate) const REPAIR: &str = "To repair this node, run `troupe cluster reseed --config FILE` on its machine: it gets \
-     its data from the other nodes. If there are none, run `troupe cluster restore BACKUP --config FILE --replace` \
+pub(crate) const REPAIR: &str = "To repair this node, run `troupe cluster reseed --config FILE` on its machine, with \
+     another node's address and an admin token: it gets its data from the other nodes. If they have no leader, run \
+     `troupe cluster recover --config FILE` on one of them first. If there are none, run `troupe cluster restore BACKUP --config FILE --replace` \
      (docs/operations.md, \"A node whose data is damaged\")";
 
 /// Decides which of Raft's requests this node may send and accept. Clones share it.

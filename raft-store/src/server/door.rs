@@ -49,8 +49,8 @@ impl Server {
         };
         Some(format!(
             "{who} as far as {me} knows. If `troupe cluster members` lists {from:016x}, {me} \
-             was away: start a member that it knows, or run `troupe cluster reseed --config FILE` on {me}. Otherwise \
-             run that command on {peer}",
+             was away: start a member that it knows, or run `troupe cluster reseed --config FILE` on {me} (if no node \
+             leads, run `troupe cluster recover --config FILE` on {peer} first). Otherwise reseed {peer}",
             me = self.me.name
         ))
     }
@@ -60,7 +60,10 @@ impl Server {
         if let (Some(theirs), Some(ours)) = (hello.cluster, self.members.caller.cluster())
             && theirs != ours
         {
-            return Some(format!("you belong to cluster {theirs}, this node to {ours}"));
+            return Some(format!(
+                "you belong to cluster {theirs}, this node to {ours}. After `troupe cluster recover` or `restore`, run \
+                 `troupe cluster reseed --config FILE` on each node of the old cluster"
+            ));
         }
         if let Some(target) = hello.target.filter(|target| *target != self.me.node) {
             return Some(format!("this is node {:016x}, not node {target:016x}", self.me.node));

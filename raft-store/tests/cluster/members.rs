@@ -128,15 +128,8 @@ async fn a_removal_that_would_cost_the_majority_is_refused() -> Result {
     let (other, away) = ((leader + 1) % 3, (leader + 2) % 3);
     nodes.stop(away).await;
     let id = nodes.id(other)?;
-    let refused = loop {
-        // Wait until the leader has noticed the silence.
-        let silent = nodes.store(leader).members().await;
-        let away = nodes.id(away)?;
-        if silent.iter().any(|m| m.id == away && m.silent > Some(Duration::from_secs(1))) {
-            break nodes.store(leader).remove_member(id).await;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    };
+    // The leader has not noticed the silence yet.
+    let refused = nodes.store(leader).remove_member(id).await;
     let Err(MembersError::Refused { why, .. }) = refused else { return Err(format!("{refused:?}").into()) };
     assert!(why.contains(&format!("bring n{away} back")), "{why}");
     assert!(nodes.store(leader).state().removed.is_empty());

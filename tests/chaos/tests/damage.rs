@@ -16,6 +16,15 @@ async fn node_with_a_damaged_log_refuses_to_start_and_can_be_reseeded() {
     submits.more(100).await;
     let accepted = submits.end().await.accepted;
     let old = cluster.nodes[2].id().unwrap();
+    // The configuration of a running node, on a machine that does not have its data.
+    let (elsewhere, config) =
+        (cluster.dir.path().join("elsewhere"), cluster.nodes[2].dir.join("config.toml"));
+    fs::create_dir(&elsewhere).unwrap();
+    let copy = fs::read_to_string(&config).unwrap().replace(text(&cluster.nodes[2].data()), text(&elsewhere));
+    fs::write(elsewhere.join("config.toml"), copy).unwrap();
+    let refused =
+        cluster.nodes[0].cli(&["cluster", "reseed", "--config", text(&elsewhere.join("config.toml"))]);
+    assert!(refused.code == 4 && refused.err.contains("node-3 is running"), "{refused:?}");
     cluster.nodes[2].stop();
 
     let mut files: Vec<_> =
@@ -26,7 +35,6 @@ async fn node_with_a_damaged_log_refuses_to_start_and_can_be_reseeded() {
     bytes[5_000] ^= 1;
     fs::write(&files[0], bytes).unwrap();
 
-    let config = cluster.nodes[2].dir.join("config.toml");
     let refused = cluster.nodes[2].cli(&["node", "--config", text(&config)]);
     assert_ne!(refused.code, 0);
     assert!(
