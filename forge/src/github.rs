@@ -121,7 +121,10 @@ fn side(side: HubSide) -> Result<Side, Rejected> {
 /// most 1000 statuses with the same name for a commit.
 pub(crate) fn status(status: &Status<'_>) -> Request {
     let path = format!("/repos/{}/statuses/{}", status::parts(status.repository), status.commit);
-    status::post(status, &path, "Bearer", "application/vnd.github+json", &hub_status(status, 140))
+    // It refuses a description with characters of four bytes, such as emoji.
+    let description: String = status.description.chars().filter(|c| c.len_utf8() < 4).collect();
+    let body = hub_status(&Status { description: &description, ..*status }, 140);
+    status::post(status, &path, "Bearer", "application/vnd.github+json", &body)
 }
 
 /// The body of a status. Gitea and Forgejo use the same fields.

@@ -56,6 +56,8 @@ fn github() -> Result<(), Unsendable> {
         "context": "troupe/build" });
     assert_eq!(body(&sent), expected);
     assert_eq!(states(Forge::GitHub), ["pending", "pending", "success", "failure", "error", "error"]);
+    let emoji = request(&Status { description: "🧪tëst failed", ..status(Forge::GitHub) })?;
+    assert_eq!(body(&emoji)["description"], "tëst failed");
     Ok(())
 }
 
