@@ -24,11 +24,26 @@ impl workflow::Mint for Mint {
                 let what = "JavaScript actions, Docker actions and actions of other repositories";
                 return Err(format!("{what} need release {needed} on every node"));
             }
+            Spec::Job(spec) if self.release < Release::THIRD => {
+                let mut spec = spec.clone();
+                forget_versions(&mut spec.steps);
+                codec::encode(&spec)
+            }
             Spec::Job(spec) => codec::encode(spec),
             Spec::Group(spec) => codec::encode(spec),
             Spec::Undecided(spec) => codec::encode(spec),
         };
         encoded.map_err(|error| error.to_string())
+    }
+}
+
+fn forget_versions(steps: &mut [StepSpec]) {
+    for step in steps {
+        match &mut step.action {
+            Action::Native { version, .. } => **version = 0,
+            Action::Composite { steps, .. } => forget_versions(steps),
+            Action::Run { .. } | Action::Docker { .. } | Action::Program(_) => {}
+        }
     }
 }
 

@@ -316,7 +316,7 @@ async fn job_can_be_cancelled_while_its_files_are_hashed() {
 #[tokio::test]
 async fn second_checkout_without_clean_is_refused() {
     let with = pairs(&[("clean", "false")]);
-    let again = rig::step(Action::Native { what: domain::Native::Checkout, with });
+    let again = rig::step(Action::Native { what: domain::Native::Checkout, with, version: 0.into() });
     let job = job(vec![run("mkdir .git; echo mine > mine"), again, when("always()", "cat mine")]);
     let mut rig = Rig::new(Kind::Processes, 118, &job);
     rig.pushed_to("https://forge.example/team/demo".to_owned(), &job);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::runner::work::{Finished, Work};
-use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found};
+use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found, FoundState};
 use domain::{Action, JobSpec, Outcome, StepSpec};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -39,6 +39,8 @@ struct Silent {
     list: bool,
     /// Unlike the others, this request then waits for ever instead of failing.
     stop: bool,
+    /// Lists containers as created, as while their start is under way. The value answers `has_started`.
+    starting: Option<bool>,
 }
 
 impl Slow {
@@ -96,8 +98,16 @@ impl Executor for Slow {
         self.inner.forget_slots(from)
     }
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>> {
-        let listed = self.inner.list();
-        listed.map(|answer| self.answer(self.silent.borrow().list, answer)).boxed()
+        let listed = self.inner.list().map(|mut answer| {
+            if self.silent.borrow().starting.is_some() {
+                answer.iter_mut().flatten().for_each(|found| found.state = FoundState::Created);
+            }
+            self.answer(self.silent.borrow().list, answer)
+        });
+        listed.boxed()
+    }
+    fn has_started(&self, _: &ContainerId) -> BoxFuture<'_, Result<bool, Error>> {
+        std::future::ready(Ok(self.silent.borrow().starting == Some(true))).boxed()
     }
 }
 
@@ -319,7 +329,7 @@ async fn timed_out_checkout_releases_the_mirror() {
     let checkout = StepSpec {
         timeout_minutes: "0.02".to_owned(),
         continue_on_error: "true".to_owned(),
-        ..rig::step(Action::Native { what: domain::Native::Checkout, with: Vec::new() })
+        ..rig::step(Action::Native { what: domain::Native::Checkout, with: Vec::new(), version: 0.into() })
     };
     let script = "echo mine > mine; while [ ! -e stop ]; do sleep 0.02; done; cat mine";
     let spec = spec(vec![checkout.clone(), checkout, run(script)]);
@@ -359,4 +369,24 @@ async fn attempt_is_lost_if_its_log_cannot_be_written() {
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
     assert!(finished.reason.contains("log"), "{}", finished.reason);
+}
+
+#[tokio::test]
+async fn start_that_outlives_its_node_runs_no_step_twice() {
+    let script = "echo begun; echo >ready; until [ -e stop ] || [ ! -e ready ]; do sleep 0.02; done";
+    for (has_started, expected) in [(true, Outcome::Succeeded), (false, Outcome::Lost)] {
+        let (mut rig, slow) = slow(90, &spec(vec![run(script)]));
+        let running = rig.begin(false);
+        rig.appears("workspace/ready").await;
+        says_begun(&rig).await;
+        drop(running);
+        rig.restart();
+        slow.silent.send_modify(|silent| silent.starting = Some(has_started));
+        let running = rig.begin(true);
+        if has_started {
+            std::fs::write(rig.file("workspace/stop"), "").unwrap();
+        }
+        assert_eq!(running.end().await.outcome, expected);
+        assert_eq!(rig.output().await.matches("begun").count(), 1);
+    }
 }

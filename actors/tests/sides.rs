@@ -61,6 +61,21 @@ async fn artifact_from_before_an_upgrade_is_downloaded_on_another_node() {
 }
 
 #[tokio::test]
+async fn artifact_of_another_run_is_downloaded_but_not_for_a_fork() {
+    let pair = pair(49);
+    pair.upgrade();
+    let first = pair.submit(push(MAIN), &[spec(vec![run("echo 93 >f"), upload(&[("path", "f")])])]);
+    assert_eq!(pair.job(first, 0, 0).await.0.outcome, Outcome::Succeeded);
+    let id = first.to_string();
+    let take =
+        spec(vec![download(&[("name", "artifact"), ("run-id", &id), ("github-token", "")]), run("cat f")]);
+    let (finished, log) = pair.alone(push(MAIN), 1, take.clone()).await;
+    assert!(finished.outcome == Outcome::Succeeded && log.ends_with("93\n"), "{} {log}", finished.reason);
+    let (finished, _) = pair.alone(domain::Event { from_fork: true, ..push(MAIN) }, 1, take).await;
+    assert!(finished.reason.contains("a run for a fork can download only its own"), "{}", finished.reason);
+}
+
+#[tokio::test]
 async fn overwritten_artifact_keeps_no_old_files() {
     let pair = pair(48);
     let again = [("name", "n"), ("path", "new"), ("overwrite", "true")];
@@ -204,7 +219,6 @@ async fn invalid_upload_or_download_fails_with_the_reason() {
         (upload(&[("path", "/etc/passwd")]), "plain processes"),
         (upload(&[("path", "absent"), ("if-no-files-found", "error")]), "no files were found"),
         (upload(&[("path", "f"), ("if-no-files-found", "perhaps")]), "expected warn, error or ignore"),
-        (upload(&[("path", "f"), ("typo", "1")]), "typo: actions/upload-artifact has no such input"),
         (upload(&[("path", "many")]), "(artifacts.files) is over the limit of 10"),
         (upload(&[("name", ".summary"), ("path", "f")]), "step summaries"),
         (download(&[("name", "absent")]), "this run has no artifact \"absent\"; it has: none"),
@@ -212,7 +226,11 @@ async fn invalid_upload_or_download_fails_with_the_reason() {
         (download(&[("path", "../x")]), "`..` is not supported"),
         (download(&[("artifact-ids", "7")]), "artifact-ids: this run has no artifact \"7\""),
         (download(&[("artifact-ids", "7"), ("name", "a")]), "not both"),
-        (download(&[("run-id", "1")]), "run-id: only artifacts of the same run"),
+        (download(&[("run-id", "1"), ("github-token", "")]), "run-id: this repository has no run"),
+        (
+            download(&[("repository", "a/b"), ("github-token", "")]),
+            "repository: only artifacts of the run's own",
+        ),
     ] {
         let make = run("echo x > f; mkdir many; for n in 1 2 3 4 5 6 7 8 9 10 11; do echo > many/$n; done");
         let (finished, log) = pair.alone(push(MAIN), 0, spec(vec![make, step])).await;

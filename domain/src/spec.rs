@@ -409,7 +409,12 @@ pub enum Action {
         working_directory: String,
     },
     /// An action that Troupe implements itself.
-    Native { what: Native, with: Variables },
+    Native {
+        what: Native,
+        with: Variables,
+        /// The major version of the published action whose behaviour it has, where versions differ. 0 is that of 4.
+        version: Added<3, u16>,
+    },
     /// A container of its own for this step (`uses: docker://IMAGE`).
     Docker {
         image: String,

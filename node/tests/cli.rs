@@ -238,6 +238,19 @@ async fn lint_says_where_and_what() {
 }
 
 #[tokio::test]
+async fn plan_follows_a_skip_through_needs() {
+    let dir = tempfile::tempdir().unwrap();
+    let job = |more: &str| format!("{{runs-on: x, steps: [{{run: x}}], {more}}}");
+    let jobs = ["if: false", "needs: a, if: always()", "needs: b, strategy: {matrix: {n: [1]}}"].map(job);
+    let file = dir.path().join("ci.yml");
+    std::fs::write(&file, format!("on: push\njobs: {{a: {}, b: {}, c: {}}}", jobs[0], jobs[1], jobs[2]))
+        .unwrap();
+    let told = troupe_with(&[], "", &["workflow", "plan", file.to_str().unwrap()], b"").await.text();
+    assert!(told.contains("runs whatever happens before it"), "{told}");
+    assert_eq!(told.matches("skipped: it needs a, which is skipped").count(), 2, "{told}");
+}
+
+#[tokio::test]
 async fn a_plan_says_which_jobs_run_what_is_skipped_and_why() {
     let dir = tempfile::tempdir().unwrap();
     let (file, event) = (dir.path().join("ci.yml"), dir.path().join("event.json"));

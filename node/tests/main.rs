@@ -21,6 +21,7 @@ mod cli_run;
 mod cli_support;
 mod config;
 mod docker_engines;
+mod docker_faithful;
 mod docker_inputs;
 mod docker_package;
 mod docker_run;

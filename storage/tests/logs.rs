@@ -9,6 +9,7 @@ use domain::{AttemptId, JobId, RunId};
 use futures::StreamExt;
 use init::wire::{self, FrameKind};
 use storage::logs::{Content, Error, Event, Frame, Listening, LogStore, SpoolCopier, Stream, follow, read};
+use workflow::steps::commands::Command;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -195,6 +196,30 @@ fn copy_resumes_after_a_kill_at_any_byte_without_loss_or_duplicates() -> Result 
 }
 
 #[test]
+fn problem_matcher_outlives_its_file_and_a_kill() -> Result {
+    let (bench, workspace) = (Bench::new(1000)?, tempfile::tempdir()?);
+    let matcher = r#"{"problemMatcher":[{"owner":"o","pattern":[{"regexp":"^E (.*)","message":1}]}]}"#;
+    fs::write(workspace.path().join("m.json"), matcher)?;
+    let shared = storage::artifacts::Shared { on_node: workspace.path().to_owned(), in_job: "/w".into() };
+    let secrets = vec![("PASSWORD".to_owned(), "hunter2".to_owned())];
+    let listening =
+        Listening { secrets, directories: vec![shared], release: domain::Release::THIRD, debug: false };
+    let mut events = Vec::new();
+    for frames in [vec![started(), out("::add-matcher::m.json\n")], vec![out("E it is hun"), out("ter2\n")]] {
+        let mut copier =
+            bench.store().copier(ATTEMPT, &bench.spool(), EVENTS, Some(&listening), &mut drop)?;
+        bench.write(&frames)?;
+        events = [copier.pump()?.events, copier.pump()?.events].concat();
+        fs::write(workspace.path().join("m.json"), "")?;
+    }
+    assert!(
+        matches!(&events[..], [Event::Heard(Command::Annotate(it))] if it.message == "it is ***"),
+        "{events:?}"
+    );
+    Ok(())
+}
+
+#[test]
 fn after_a_kill_at_any_byte_secrets_stay_masked_and_commands_count_once() -> Result {
     let frames = [
         started(),
@@ -209,7 +234,8 @@ fn after_a_kill_at_any_byte_secrets_stay_masked_and_commands_count_once() -> Res
         out("hunter2 tok-en"),
         finished(),
     ];
-    let listening = Listening { secrets: vec![("PASSWORD".to_owned(), "hunter2".to_owned())], debug: false };
+    let listening =
+        Listening { secrets: vec![("PASSWORD".to_owned(), "hunter2".to_owned())], ..Listening::default() };
     let text = killed_at_any_byte(&frames, Some(&listening))?;
     assert_eq!(text, "a *** b\n::add-maelse\nsk::***\nnow ***\n::notice::note\n*** ***");
     Ok(())

@@ -137,7 +137,7 @@ fn cursor_gives_each_frame_once_wherever_a_source_breaks() {
 #[tokio::test]
 async fn output_that_masking_makes_longer_than_a_frame_stays_readable() {
     let (dir, store, ..) = stored(&[]);
-    let listening = Listening { secrets: vec![("S".to_owned(), "x".to_owned())], debug: false };
+    let listening = Listening { secrets: vec![("S".to_owned(), "x".to_owned())], ..Listening::default() };
     let mut copier =
         store.copier(ATTEMPT, &dir.path().join("spool"), 1, Some(&listening), &mut drop).unwrap();
     copier.output(Timestamp(1), 0, Stream::Stdout, b"xx\n".repeat(10_000)).unwrap();

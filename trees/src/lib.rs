@@ -157,6 +157,19 @@ fn kind_of(directory: BorrowedFd<'_>, name: &CStr, listed: FileType) -> io::Resu
     Ok(FileType::from_raw_mode(statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode))
 }
 
+/// Removes `.` and `..` from an absolute path, without looking at any file.
+#[must_use]
+pub fn normalized(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => _ = plain.pop(),
+            part => plain.push(part),
+        }
+    }
+    plain
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -72,6 +72,14 @@ pub struct Steps {
     pub failed: bool,
     /// Whether the job was cancelled.
     pub cancelled: bool,
+    /// Whether the step is in an action that goes on after a cancel. `success()` and `failure()` then ignore it.
+    pub lasting: bool,
+}
+
+impl Steps {
+    pub(crate) fn is_interrupted(self) -> bool {
+        self.cancelled && !self.lasting
+    }
 }
 
 /// Whether a step runs. `files` answers `hashFiles`. The error has the place of a condition that cannot be
@@ -117,12 +125,12 @@ struct StepEnvironment<'a> {
 
 impl Environment for StepEnvironment<'_> {
     fn status(&self, asked: Status, _: &[Value]) -> Result<bool, String> {
-        let Steps { failed, cancelled } = self.steps;
+        let (Steps { failed, cancelled, .. }, is_interrupted) = (self.steps, self.steps.is_interrupted());
         Ok(match asked {
             Status::Always => true,
             Status::Cancelled => cancelled,
-            Status::Success => !failed && !cancelled,
-            Status::Failure => failed && !cancelled,
+            Status::Success => !failed && !is_interrupted,
+            Status::Failure => failed && !is_interrupted,
         })
     }
 

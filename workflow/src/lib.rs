@@ -45,7 +45,7 @@ pub mod template;
 mod variants;
 mod yaml;
 
-pub use compile::{NoFiles, check_artifacts, directory_of, lint, mebibytes, warnings};
+pub use compile::{NoFiles, check_artifacts, directory_of, lint, mebibytes, title_of, warnings};
 pub use diagnostic::{At, Diagnostic, Kind};
 pub use expand::{
     Asked, Mint, Occasion, Spec, decide, expand, held_back, is_at, output, secret, triggers, with_inputs,

@@ -78,7 +78,8 @@ impl Template {
         ENTRY + content
     }
 
-    /// Evaluates all expressions in the value. The error has the place of the value with the first expression
+    /// Evaluates all expressions in the value. An item of a list whose expression gives a list is replaced by that
+    /// list's items. The error has the place of the value with the first expression
     /// that failed, or that made a list or a map too large.
     pub fn resolve(&self, contexts: &Object, environment: &dyn Environment) -> Result<Value, (At, Error)> {
         Resolver { contexts, environment, budget: RESOLVED }.value(self)
@@ -103,7 +104,14 @@ impl Resolver<'_> {
                     .map_err(|error| (template.at, error))?
             }
             Content::List(items) => {
-                Value::array(items.iter().map(|item| self.part(item)).collect::<Result<_, _>>()?)
+                let mut values = Vec::new();
+                for item in items {
+                    match (&item.content, self.part(item)?) {
+                        (Content::Expression(_), Value::Array(list)) => values.extend_from_slice(&list.items),
+                        (_, value) => values.push(value),
+                    }
+                }
+                Value::array(values)
             }
             Content::Map(entries) => {
                 let mut object = Object::default();

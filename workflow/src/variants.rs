@@ -115,10 +115,12 @@ impl Limits {
         }
         if let Some((at, value)) = &found.max_parallel {
             let number = value.as_number();
-            if !(1.0..=f64::from(u32::MAX)).contains(&number) {
-                return Err(at.invalid(format!("max-parallel is {number}, expected at least 1")));
+            if !(0.0..=f64::from(u32::MAX)).contains(&number) {
+                return Err(at.invalid(format!("max-parallel is {number}, expected 0 for no limit, or more")));
             }
-            limits.max_parallel = number.floor();
+            if number >= 1.0 {
+                limits.max_parallel = number.floor();
+            }
         }
         Ok(limits)
     }

@@ -95,7 +95,7 @@ fn a_matrix_that_makes_no_jobs_or_too_many_is_refused() {
             "the matrix creates 1000000000000000 jobs, the limit is 256",
         ),
         ("matrix: {a: [1], exclude: [{a: 1}]}".to_owned(), "the matrix creates no jobs"),
-        ("matrix: {a: [1]}\nmax-parallel: 0".to_owned(), "7:21: max-parallel is 0"),
+        ("matrix: {a: [1]}\nmax-parallel: -1".to_owned(), "7:21: max-parallel is -1"),
         ("matrix: ${{ fromJSON('[]') }}".to_owned(), "matrix must be a map"),
         ("matrix: ${{ fromJSON('{\"a\":[]}') }}".to_owned(), "Matrix vector 'a' does not contain any values"),
         ("matrix: ${{ fromJSON('{\"a\":1}') }}".to_owned(), "matrix.a must be a list"),
@@ -177,7 +177,7 @@ fn a_step_runs_as_its_condition_says_of_the_steps_before_it() {
         let job = jobs(&text).remove(0);
         let Work::Steps(work) = &job.work else { panic!("{job:?}") };
         let condition = work.steps[0].condition.as_ref().unwrap();
-        step_runs(condition, Steps { failed, cancelled }, &NoEnvironment, &Object::default())
+        step_runs(condition, Steps { failed, cancelled, lasting: false }, &NoEnvironment, &Object::default())
             .map_err(|e| e.to_string())
     };
     for (condition, failed, cancelled, wanted) in [

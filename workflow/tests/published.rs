@@ -443,3 +443,33 @@ fn number_of_refs_that_are_looked_up_is_limited() {
     assert!(run_of(&format!("on: push\njobs: {{{jobs}}}\n"), &files).error.is_some());
     assert_eq!(files.0.get(), 512);
 }
+
+#[test]
+fn what_github_accepts_or_ignores_is_accepted() {
+    let action = "inputs: {level: {}}\noutputs: {a: {description: none}}\nruns: {using: composite, steps: [{run: x, shell: sh}]}";
+    let text = r#"
+on: {push: , create: {tags: [v*]}, pull_request: {tags-ignore: [v*]}}
+jobs:
+  a:
+    runs-on: x
+    strategy:
+      max-parallel: 0
+      matrix:
+        colour: [red, "${{ fromJSON('[1, 2]') }}", [as, one]]
+        include: ["${{ fromJSON('[{\"colour\": 3}, {\"colour\": 4}]') }}"]
+    steps:
+      - {uses: ./a, with: {levl: 1}}
+      - run: "\n echo '${{ matrix.colour }}' {x}\nsecond ${{ 1 }}"
+"#;
+    let run = run_of(text, &world(&[("a/action.yml", action)]));
+    assert_eq!((&run.error, run.jobs.len()), (&None, 1 + 6));
+    assert_eq!(job_spec(&run, &run.jobs[1]).steps[1].name, "Run echo '${{ matrix.colour }}' {x}");
+    let warnings = workflow::warnings(text.as_bytes(), &world(&[("a/action.yml", action)]));
+    let warnings = Vec::from_iter(warnings.iter().map(|one| one.message.as_str()));
+    let ignored =
+        ["tags", "tags-ignore"].map(|name| format!("this event has no filter `{name}`, so it is ignored"));
+    assert_eq!(
+        warnings,
+        [&ignored[0], &ignored[1], "the action has no input \"levl\". Did you mean \"level\"?"]
+    );
+}

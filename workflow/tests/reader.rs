@@ -196,7 +196,7 @@ fn events_are_read_as_documented() {
     for (on, wanted) in [
         ("nope", "1:5: Unexpected value 'nope'. Allowed: "),
         ("[push, pul_request]", "1:12: Unexpected value 'pul_request'. Did you mean \"pull_request\"?"),
-        ("{push: {types: opened}}", "1:13: Unexpected value 'types'"),
+        ("{push: {kinds: opened}}", "1:13: Unexpected value 'kinds'"),
         ("{pull_request: {types: [open]}}", "1:29: Unexpected value 'open'"),
         ("{fork: {types: x}}", "1:12: A mapping was not expected"),
         ("{schedule: [{cron: '* * * *'}]}", "1:24: Invalid cron expression."),

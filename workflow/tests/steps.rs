@@ -249,8 +249,8 @@ fn evaluation_error_fails_the_step_and_names_its_place() {
     assert_eq!((end.outcome, told.said()), (Outcome::Succeeded, format!("{why}\n{state}")));
     let annotations: Vec<_> = told.course.annotations().iter().map(|one| (one.step, &*one.message)).collect();
     assert_eq!(annotations, [(0, why), (1, state)]);
-    let (end, _) = course(spec(vec![run("x")])).end(|_| Some(wrote("", "NODE_OPTIONS=--x")));
-    assert!(end.reason.contains("NODE_OPTIONS"), "{}", end.reason);
+    let (end, told) = course(spec(vec![run("x")])).end(|_| Some(wrote("", "NODE_OPTIONS=--x")));
+    assert!(end.outcome == Outcome::Succeeded && told.said().contains("NODE_OPTIONS"), "{}", told.said());
     let mut job = spec(vec![run("x")]);
     job.env = pairs(&[("A", "${{ fromJSON('') }}")]);
     let (end, told) = course(job).end(|_| None);
@@ -325,7 +325,10 @@ fn cancelled_job_runs_only_steps_that_allow_it() {
 
 #[test]
 fn post_job_parts_run_in_reverse_order() {
-    let native = |what| StepSpec { action: Action::Native { what, with: vec![] }, ..StepSpec::default() };
+    let native = |what| StepSpec {
+        action: Action::Native { what, with: vec![], version: 0.into() },
+        ..StepSpec::default()
+    };
     let steps = || vec![native(Native::Cache), native(Native::Checkout), run("work")];
     let answer = |script: &str| {
         let on_success = script == "actions/cache";
@@ -345,7 +348,7 @@ fn post_job_parts_run_in_reverse_order() {
 
 #[test]
 fn skipped_post_job_part_does_not_end_its_step_again() {
-    let action = Action::Native { what: Native::Cache, with: vec![] };
+    let action = Action::Native { what: Native::Cache, with: vec![], version: 0.into() };
     let mut told = course(spec(vec![StepSpec { action, ..StepSpec::default() }]));
     let first = told.order();
     let post = Some(Post { on_success: false, state: String::new() });
@@ -528,4 +531,50 @@ fn annotation_limit_keeps_room_for_the_environment_url() {
         all.len()
     );
     assert_eq!(all.last().map(|one| one.message.as_str()), Some("https://linux.example.com/"));
+}
+
+#[test]
+fn action_that_runs_after_a_cancel_runs_its_steps() {
+    let inner = || vec![run("plain"), when("cancelled()", "asks"), when("failure()", "no")];
+    let lasting = StepSpec { condition: "always()".to_owned(), ..composite(inner(), &[], &[]) };
+    let mut told = course(spec(vec![composite(vec![run("busy"), run("skipped")], &[], &[]), lasting]));
+    let busy = told.order();
+    told.course.stop(Outcome::Cancelled, "cancelled");
+    told.over(busy.number, went(Outcome::Cancelled));
+    let (end, told) = told.end(|_| None);
+    assert_eq!((end.outcome, told.seen), (Outcome::Cancelled, vec!["plain".to_owned(), "asks".to_owned()]));
+}
+
+#[test]
+fn post_condition_and_defaults_of_an_action_see_what_they_do_on_github() {
+    let hook = |program: &str, condition: &str| domain::Hook {
+        program: program.into(),
+        condition: condition.into(),
+    };
+    let source = domain::ActionSource {
+        repository: "acme/keep".to_owned(),
+        git_ref: "v2".to_owned(),
+        clone_url: String::new(),
+        commit: "c".repeat(40),
+    };
+    let program = domain::Program {
+        source: Some(source),
+        path: String::new(),
+        inputs: pairs(&[("from", "${{ github.action_repository }}@${{ github.action_ref }}")]),
+        runtime: domain::Runtime::Node { version: 24 },
+        pre: hook("", ""),
+        main: "main.js".to_owned(),
+        post: hook("post.js", "env.KEEP == 'yes' && steps.later.outcome == 'failure'"),
+    };
+    let uses = StepSpec { action: Action::Program(Box::new(program)), ..StepSpec::default() };
+    let mut told = course(spec(vec![uses, named("later", "fails")]));
+    for over in [wrote("", "KEEP=yes"), went(Outcome::Failed)] {
+        let order = told.order();
+        told.over(order.number, over);
+    }
+    let What::Run { argv, env, .. } = told.order().what else { panic!("it runs Node.js") };
+    assert!(
+        argv[1].ends_with("post.js") && env.contains(&("INPUT_FROM".into(), "acme/keep@v2".into())),
+        "{env:?}"
+    );
 }

@@ -51,7 +51,7 @@ fn a_workflow_is_read_as_written() {
     // Of duplicate names, the last value counts.
     assert_eq!(env, [("A", "1"), ("B", "from-workflow"), ("B", "from-job")]);
     let with = vec![("fetch-depth".to_owned(), "0".to_owned())];
-    assert_eq!(spec.steps[0].action, Action::Native { what: Native::Checkout, with });
+    assert_eq!(spec.steps[0].action, Action::Native { what: Native::Checkout, with, version: 0.into() });
     let make = Action::Run {
         script: "make\nmake check\n".to_owned(),
         shell: "bash".to_owned(),
@@ -159,7 +159,6 @@ fn invalid_workflow_is_refused_with_the_place_of_the_error() {
     for (step, wanted) in [
         ("uses: docker://-x", "6:15: invalid image name \"-x\""),
         ("run: echo ${{ githib.sha }}", "6:14: "),
-        ("run: x\nworking-directory: ../..", "7:28: working-directory is"),
         ("run: x\nif: github.ref = 'x'", "7:13: "),
         ("run: x\nid: ../x", "7:13: The identifier '../x' is invalid."),
         ("uses: ../x", "6:15: "),
@@ -251,9 +250,9 @@ fn an_empty_filter_lets_nothing_in() {
 
 #[test]
 fn all_errors_are_reported_at_once() {
-    let text = "on: nope\njobs:\n  a:\n    steps:\n      - run: x\n        working-directory: /etc\n";
+    let text = "on: nope\njobs:\n  a:\n    steps:\n      - run: x\n        background: true\n";
     let lines: Vec<_> = lint(text.as_bytes()).err().unwrap_or_default().iter().map(|d| d.line).collect();
-    assert_eq!(lines, [1, 4, 6]);
+    assert_eq!(lines, [1, 4, 5]);
 }
 
 #[test]

@@ -142,11 +142,17 @@ impl Life {
         prepared.map_err(|error| format!("cannot prepare {}: {error}", self.directories.root.display()))
     }
 
+    /// The objects of the mirror, without which git cannot read a checkout.
+    pub(super) fn objects(&self) -> Option<Mount> {
+        self.given
+            .checked_out()
+            .map(|repo| Mount::readable(self.parts.mirrors.dir(repo).join("objects"), OBJECTS))
+    }
+
     fn container(&self, engine: Option<ContainerId>) -> ContainerSpec {
-        let mirror = |repo| Mount::readable(self.parts.mirrors.dir(repo).join("objects"), OBJECTS);
         let mut mounts = vec![self.directories.given_permit()];
         mounts.extend(self.directories.given());
-        mounts.extend(self.given.checked_out().map(mirror));
+        mounts.extend(self.objects());
         mounts.extend(self.published.iter().cloned());
         mounts.extend(self.engine_socket());
         mounts.extend(self.given.has_toolkit.then(|| toolkit::mount(&self.directories)));

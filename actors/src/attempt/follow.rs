@@ -239,7 +239,7 @@ impl Life {
         let (attempt, fence, event) = (task.attempt, task.fence, Arc::clone(&given.event));
         let (repo, directories) = (given.repo.clone(), self.directories.clone());
         let (slot, lease, resources) = (task.slot, lease_of(task), given.containers.resources);
-        let (uploaded, engine) = (self.uploaded(), self.engine_socket());
+        let (uploaded, engine, objects) = (self.uploaded(), self.engine_socket(), self.objects());
         let lines = Lines(watch.lines.0.clone());
         let credentials = match &order.what {
             What::Docker { image: Image::Name(image), .. } => given.credentials_for(native::image_of(image)),
@@ -261,6 +261,7 @@ impl Life {
                 event,
                 directories,
                 engine,
+                objects,
                 order: number,
                 env,
                 uploaded,
@@ -268,8 +269,8 @@ impl Life {
                 writing,
             };
             match what {
-                What::Native { what, with, post: None, .. } => {
-                    native::run(&context, what, &with).await.map(Did::Native)
+                What::Native { what, version, with, post: None, .. } => {
+                    native::run(&context, (what, version), &with).await.map(Did::Native)
                 }
                 What::Native { what, with, post: Some(state), .. } => {
                     native::post(&context, what, &with, &state).await.map(Did::Native)

@@ -1,6 +1,7 @@
 //! Everything that an attempt needs from the replicated state when it starts.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use domain::{
@@ -13,6 +14,7 @@ use workflow::steps;
 use super::Parts;
 use super::control::Directories;
 use super::engine;
+use super::native::{self, GITHUB_HOME, GITHUB_WORKSPACE};
 use super::published::{self, ACTIONS, RUNTIMES};
 use super::services::JobContainers;
 use super::token::Tokens;
@@ -20,6 +22,7 @@ use crate::contexts::environment;
 use crate::contexts::{self, Facts};
 use crate::secrets::{JobSecrets, Unavailable};
 use containers::Part;
+use storage::artifacts::Shared;
 use storage::logs::Listening;
 
 /// Maximum size of a specification, in bytes.
@@ -189,12 +192,23 @@ impl Given {
     }
 
     /// How to search the job's output for commands and secrets. None for an ad hoc job.
-    pub(super) fn listening(&self) -> Option<Listening> {
+    pub(super) fn listening(&self, parts: &Parts, directories: &Directories) -> Option<Listening> {
         let debug = is_debugged(&self.secrets);
         let named =
             |(name, value): (&String, &String)| (name.trim_start_matches(GIVEN).to_owned(), value.clone());
         let secrets = || self.secrets.iter().map(named).collect();
-        self.spec.expressions.then(|| Listening { secrets: secrets(), debug })
+        let shared =
+            |on_node: &PathBuf, in_job: String| Shared { on_node: on_node.clone(), in_job: in_job.into() };
+        let [_, temp] = directories.given();
+        let directories = vec![
+            shared(&directories.workspace, parts.seen(&directories.workspace, environment::WORKSPACE)),
+            shared(&directories.workspace, GITHUB_WORKSPACE.to_owned()),
+            shared(&temp.from, parts.seen(&temp.from, &temp.to)),
+            shared(&native::home(directories), GITHUB_HOME.to_owned()),
+            shared(&directories.actions, self.actions.clone()),
+        ];
+        let release = parts.replica.state().release;
+        self.spec.expressions.then(|| Listening { secrets: secrets(), debug, directories, release })
     }
 
     /// The credentials that the job has for an image, if any.

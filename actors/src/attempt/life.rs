@@ -96,7 +96,7 @@ impl Life {
         let read = read.await.unwrap_or_else(|join| Err(format!("cannot prepare the job: {join}")));
         let (lead, given) = read.map_err(|why| Finished::bare(Outcome::Failed, why))?;
         let (events, progress) = (plan::events(&given.spec), task.progress.clone());
-        let leading = (lead, events, given.listening());
+        let leading = (lead, events, given.listening(&parts, &directories));
         let tap = Tap::open(&parts.logs, attempt, &directories.spool, leading, progress).await.map_err(
             |error| {
                 let own = matches!(error, logs::Error::Unmasked { .. });

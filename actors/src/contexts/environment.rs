@@ -62,8 +62,12 @@ pub fn facts(facts: Facts<'_>) -> BTreeMap<String, String> {
     let github = contexts::github(&facts);
     for name in DOCUMENTED {
         let value = github.get(&name.to_ascii_lowercase()).map(|value| value.as_text().to_string());
-        if let Some(value) = value.filter(|value| !value.is_empty()) {
+        let value = value.unwrap_or_default();
+        if !value.is_empty() {
             environment.insert(format!("CI_{name}"), value.clone());
+        }
+        // GitHub sets these two to nothing outside pull requests. An empty URL would be used as a URL.
+        if !value.is_empty() || matches!(name, "BASE_REF" | "HEAD_REF") {
             environment.insert(format!("GITHUB_{name}"), value);
         }
     }
@@ -144,6 +148,7 @@ mod tests {
             ("GITHUB_RUN_NUMBER", "12"),
             ("GITHUB_RUN_ATTEMPT", "2"),
             ("GITHUB_JOB", "test"),
+            ("GITHUB_HEAD_REF", ""),
             ("GITHUB_ACTOR", "ada"),
             ("GITHUB_TRIGGERING_ACTOR", "token:bob"),
             ("RUNNER_NAME", "n1"),

@@ -28,6 +28,7 @@ mod ending;
 mod files;
 mod follows;
 mod late;
+mod payloads;
 mod pins;
 mod retry;
 mod room;
@@ -324,7 +325,7 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     event.commit = commit;
     if !event.git_ref.starts_with("refs/") {
         if event.kind == EventKind::WorkflowDispatch {
-            event.payload = with_ref(&event.payload, &git_ref);
+            event.payload = payloads::with_ref(&event.payload, &git_ref);
         }
         event.git_ref = git_ref;
     }
@@ -368,6 +369,11 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         variables: needs::variables(state, Some(delivery.repo)),
         ..Facts::default()
     };
+    use EventKind::{RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
+    if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun) {
+        let default = mirrors.default_branch(delivery.repo).await?;
+        event.payload = payloads::with_repository(&event.payload, &facts, &default).unwrap_or(event.payload);
+    }
     let shared = published::shared(state, mirrors, &event);
     let pins = Pins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
     let around = AtCommit::new(mirrors.clone(), pins, (delivery.repo, at), Arc::clone(&files), event.clone());
@@ -376,17 +382,6 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     let task = Expand { files, event: event.clone(), only_path, facts, release: state.release };
     let files = Files { task, around, isolation: sources.isolation.clone(), _room: room };
     Ok(Read { event, workflows: Workflows::Files(files.into()), triggers })
-}
-
-/// The payload with its `ref`, if it has one, replaced by the full ref.
-fn with_ref(payload: &str, git_ref: &str) -> String {
-    match serde_json::from_str::<serde_json::Value>(payload) {
-        Ok(mut payload) if payload.get("ref").is_some() => {
-            payload["ref"] = git_ref.into();
-            payload.to_string()
-        }
-        _ => payload.to_owned(),
-    }
 }
 
 /// The triggers of the default branch, if this push was to that branch. Reads the branch as it is now,

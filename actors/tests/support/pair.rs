@@ -128,7 +128,7 @@ pub fn run(script: &str) -> StepSpec {
 
 pub fn native(what: Native, with: &[(&str, &str)]) -> StepSpec {
     let with = with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    StepSpec { action: Action::Native { what, with }, ..StepSpec::default() }
+    StepSpec { action: Action::Native { what, with, version: 0.into() }, ..StepSpec::default() }
 }
 
 pub fn spec(steps: Vec<StepSpec>) -> JobSpec {

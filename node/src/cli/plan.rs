@@ -5,6 +5,7 @@ use std::path::Path;
 use domain::{Condition, Event, EventKind, JobForm, NewJob, NewRun, RunId};
 use serde_json::{Value, json};
 use workflow::contexts::Facts;
+use workflow::graph::ancestors;
 use workflow::model::Workflow;
 use workflow::{Occasion, Spec};
 
@@ -90,8 +91,25 @@ fn no_run(name: &str, why: &str, json: bool) -> Result<u8, Failure> {
     Ok(0)
 }
 
+/// A skipped job that this one or its group needs, also indirectly, if that skips this one too.
+fn skipped_with<'a>(jobs: &'a [NewJob], index: usize) -> Option<&'a NewJob> {
+    let needs = Vec::from_iter(
+        jobs.iter().map(|job| Vec::from_iter(job.needs.iter().map(|need| usize::from(*need)))),
+    );
+    let mut with_groups = std::iter::successors(Some(index), |at| jobs[*at].group.map(usize::from));
+    with_groups.find_map(|at| {
+        let needs_success = jobs[at].form != JobForm::Undecided && jobs[at].condition == Condition::Success;
+        let before = ancestors(at, &needs).into_iter().map(|need| &jobs[need]);
+        before.filter(|_| needs_success).find(|need| need.condition == Condition::Never)
+    })
+}
+
 /// Says in words what will happen to a job.
-fn fate(job: &NewJob, model: Option<&Workflow>) -> String {
+fn fate(jobs: &[NewJob], index: usize, model: Option<&Workflow>) -> String {
+    if let Some(skipped) = skipped_with(jobs, index) {
+        return format!("skipped: it needs {}, which is skipped", skipped.key);
+    }
+    let job = &jobs[index];
     let id = job.key.rsplit('/').next().unwrap_or(&job.key);
     let own = model.and_then(|model| model.jobs.iter().find(|one| one.id.value == id));
     let condition = own.and_then(|job| job.condition.as_ref()).map(|condition| condition.written.clone());
@@ -115,18 +133,19 @@ fn shown(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, Failu
     let rows: Vec<_> = run
         .jobs
         .iter()
-        .map(|job| {
+        .enumerate()
+        .map(|(index, job)| {
             let needs: Vec<_> = job.needs.iter().filter_map(key).collect();
             let labels: Vec<_> = job.labels.iter().map(str::to_owned).collect();
-            (job, needs, labels, job.group.as_ref().and_then(key))
+            (job, needs, labels, job.group.as_ref().and_then(key), fate(&run.jobs, index, model))
         })
         .collect();
     if json {
         let jobs: Vec<_> = rows
             .iter()
-            .map(|(job, needs, labels, group)| {
+            .map(|(job, needs, labels, group, fate)| {
                 json!({ "key": job.key, "name": job.name, "needs": needs, "group": group, "labels": labels,
-                    "plan": fate(job, model), "may_fail": job.may_fail,
+                    "plan": fate, "may_fail": job.may_fail,
                     "contexts": serde_json::from_str::<Value>(&job.contexts).unwrap_or(Value::Null) })
             })
             .collect();
@@ -136,9 +155,9 @@ fn shown(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, Failu
         )?;
         return Ok(0);
     }
-    let rows = rows.into_iter().map(|(job, needs, labels, _)| {
+    let rows = rows.into_iter().map(|(job, needs, labels, _, fate)| {
         let labels = table::or_dash(Some(&labels.join(",")));
-        vec![job.key.clone(), table::or_dash(Some(&needs.join(","))), labels, fate(job, model)]
+        vec![job.key.clone(), table::or_dash(Some(&needs.join(","))), labels, fate]
     });
     table::table(&["job", "needs", "runs_on", "plan"], rows)?;
     Ok(0)

@@ -15,6 +15,8 @@ use workflow::graph::{Before, Outcome};
 use workflow::model::Files;
 use workflow::{Asked, Mint, Occasion, Spec};
 
+use super::old_texts;
+
 const EVENTS: [EventKind; 6] = [
     EventKind::Push,
     EventKind::PullRequest,
@@ -171,9 +173,11 @@ impl Mint for Essence {
     fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, String> {
         let mut text = String::new();
         match spec {
-            Spec::Job(spec) => of_spec(spec, &mut text),
+            Spec::Job(spec) => of_spec(&old_texts::of_job(spec), &mut text),
             Spec::Group(spec) => {
-                say(&mut text, "group", "outputs", spec.outputs.as_slice());
+                let mut outputs = spec.outputs.clone();
+                old_texts::variables(&mut outputs);
+                say(&mut text, "group", "outputs", outputs.as_slice());
                 say(&mut text, "group", "is a call", spec.is_call);
             }
             // Read again when it is decided.
@@ -222,7 +226,7 @@ fn of_steps(prefix: &str, steps: &[StepSpec], text: &mut String) {
                 say(text, at, "shell", shell.as_str());
                 say(text, at, "working-directory", working_directory.as_str());
             }
-            Action::Native { what, with } => {
+            Action::Native { what, with, .. } => {
                 say(text, at, "is", format!("{what:?}"));
                 say(text, at, "with", with.as_slice());
             }

@@ -33,11 +33,11 @@ impl Line {
     }
 
     fn group_title(&self) -> Option<&[u8]> {
-        self.after(b"::group::")
+        self.after(b"::group::").or_else(|| self.after(b"##[group]"))
     }
 
     fn ends_group(&self) -> bool {
-        self.after(b"::endgroup::").is_some()
+        self.after(b"::endgroup::").or_else(|| self.after(b"##[endgroup]")).is_some()
     }
 
     fn classes(&self, focus: Option<u64>) -> String {

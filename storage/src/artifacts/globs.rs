@@ -75,10 +75,13 @@ impl Globs {
     pub(super) fn below<'a>(
         patterns: impl IntoIterator<Item = (bool, &'a Path, &'a str)>,
     ) -> Result<Self, Error> {
-        let mut budget = PatternBudget::default();
-        let rules = patterns.into_iter().map(|(chooses, base, pattern)| {
+        let (mut budget, mut taken) = (PatternBudget::default(), Vec::new());
+        for (chooses, base, pattern) in patterns {
             let too_large = |why| Error::BadPattern { pattern: pattern.chars().take(200).collect(), why };
             budget.take(pattern).map_err(too_large)?;
+            taken.push((chooses, base, pattern));
+        }
+        let rules = taken.into_iter().map(|(chooses, base, pattern)| {
             let head =
                 base.iter().map(|part| part.to_string_lossy().into_owned()).chain(head(pattern)).collect();
             let depth = if pattern.contains("**") { usize::MAX } else { base.join(pattern).iter().count() };

@@ -3,8 +3,7 @@
 //!
 //! Uses GitHub's rules for names and paths, so that an artifact can be unpacked on any system. Blocking.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::globs::{Globs, lines};
 use super::search::{Found, Skip, search};
@@ -84,24 +83,13 @@ fn top(heads: &[&[String]], files: &[Found]) -> PathBuf {
     top
 }
 
-/// The names that match a pattern.
-///
-/// # Errors
-/// [`Error::BadPattern`].
-pub fn names<'a>(all: impl Iterator<Item = &'a str>, pattern: &str) -> Result<BTreeSet<&'a str>, Error> {
-    if pattern.is_empty() {
-        return Ok(all.collect());
-    }
-    let globs = Globs::new([(true, pattern)])?;
-    Ok(all.filter(|name| globs.matches(Path::new(name))).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::Layout;
     use super::super::tests::view;
     use super::*;
     use std::fs;
+    use std::path::Path;
 
     const LIMITS: Limits = Limits { files: 20, bytes: 100 };
 
@@ -226,15 +214,6 @@ mod tests {
         for bad in ["/", "/*", "/proc/1", "/troupe", "../x", "a/../../b", "/workspace/../x", "a\nb"] {
             assert!(layout.destination(bad).is_err(), "{bad}");
         }
-        Ok(())
-    }
-
-    #[test]
-    fn names_are_chosen_by_a_pattern() -> Result {
-        let all = ["build-linux", "build-mac", "docs"];
-        assert_eq!(names(all.into_iter(), "build-*")?.len(), 2);
-        assert_eq!(names(all.into_iter(), "")?.len(), 3);
-        assert_eq!(names(all.into_iter(), "x")?.len(), 0);
         Ok(())
     }
 }

@@ -56,6 +56,18 @@ impl Selection {
         Ok(Self::new(view, limits, files, left_out))
     }
 
+    /// The paths of the files in the artifact.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().map(|(path, _)| path.as_str())
+    }
+
+    /// Drops the directories from the paths. Only for a single file, or paths would collide.
+    #[must_use]
+    pub fn without_directories(mut self) -> Self {
+        self.files.iter_mut().for_each(|(path, _)| _ = path.drain(..path.rfind('/').map_or(0, |at| at + 1)));
+        self
+    }
+
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.files.is_empty()

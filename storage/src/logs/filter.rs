@@ -2,15 +2,17 @@
 //!
 //! Pieces of output leave in the order in which they came, each as soon as it cannot contain the start of a
 //! secret or command. Pieces that share a secret leave together as a [`Group`], so that after a restart,
-//! copying resumes after a group and never inside a secret. Must not depend on files.
+//! copying resumes after a group and never inside a secret. Must not depend on how logs are stored.
 
 use std::collections::VecDeque;
 
-use domain::Timestamp;
+use domain::{Annotation, Level, Release, Timestamp};
 use workflow::steps::commands::{self, Command};
 
+use super::Listening;
 use super::frame::Stream;
 use super::mask::{self, Mask, State};
+use super::problems::Problems;
 use super::scan::{Cover, Line, Scan, shown};
 
 /// Maximum length of a command, in bytes.
@@ -23,7 +25,6 @@ const MIN_BEGINNING: u64 = 4;
 const MAX_ADDED: usize = 500;
 /// Maximum number of annotations per level and order. No more are stored for a step.
 const MAX_TOLD: usize = 10;
-const MASK_COMMAND: &[u8] = b"::add-mask::";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Piece {
@@ -47,6 +48,8 @@ pub(super) struct Filter {
     added: usize,
     /// Whether to keep `::debug::` lines.
     debug: bool,
+    release: Release,
+    problems: Problems,
     /// Number of annotations in the current order, by level.
     told: [usize; 3],
     /// Token of `::stop-commands::`. Commands are ignored until this token or the end of the order.
@@ -63,15 +66,20 @@ fn index(stream: Stream) -> usize {
     usize::from(stream == Stream::Stderr)
 }
 
+fn warning(message: String) -> Annotation {
+    let (title, file) = (String::new(), String::new());
+    Annotation { level: Level::Warning, message, title, file, line: 0, column: 0, step: 0 }
+}
+
 impl Filter {
-    /// Creates a filter for these secrets, given as (name, value).
-    pub(super) fn new(secrets: &[(String, String)], debug: bool) -> Self {
+    pub(super) fn new(Listening { secrets, debug, directories, release }: &Listening) -> Self {
         let (mask, left_out) = Mask::of(secrets);
         let unmasked = (!left_out.is_empty()).then(|| {
             let (names, most) = (left_out.join(", "), mask::MAX_BYTES);
             format!("the secrets take more than {most} bytes in all encodings that are masked: make {names} shorter")
         });
-        Self { mask, debug, unmasked, ..Self::default() }
+        let problems = Problems::new(directories.clone());
+        Self { mask, debug: *debug, release: *release, problems, unmasked, ..Self::default() }
     }
 
     /// Why some secret cannot be masked. If set, no more output may be shown.
@@ -84,6 +92,8 @@ impl Filter {
         match command {
             Command::Mask(secret) => self.learn(secret),
             Command::Stop(token) => self.stopped = Some(token.clone()).filter(|token| !token.is_empty()),
+            // It has worked before.
+            Command::Matchers { add, remove } => drop(self.problems.change(add, remove)),
             _ => {}
         }
     }
@@ -127,6 +137,7 @@ impl Filter {
                 let matters = |byte: &u8| *byte == b'\n' || self.mask.starts_with(*byte);
                 let text = rest.iter().position(matters).unwrap_or(rest.len());
                 scan.pos += text as u64;
+                self.problems.push(of, &rest[..text]);
                 rest = &rest[text..];
                 if text > 0 {
                     scan.recent.clear();
@@ -157,12 +168,11 @@ impl Filter {
                 scan.cover(Cover { from: scan.pos - found, to: scan.pos, gone: false });
             }
         }
+        if byte != b'\n' {
+            self.problems.push(of, &[byte]);
+        }
         match (scan.line, byte) {
-            (Line::Command, b'\n') => self.line_is_whole(of, 1, end, heard),
-            (_, b'\n') => {
-                scan.text.clear();
-                scan.line = Line::Head;
-            }
+            (_, b'\n') => self.end_line(of, end, heard),
             (Line::Text, _) => {}
             (Line::Masked, _) => match scan.covers.back_mut() {
                 Some(last) if last.to + 1 >= scan.pos => last.to = scan.pos,
@@ -170,18 +180,16 @@ impl Filter {
             },
             (Line::Head, _) => {
                 scan.text.push(byte);
-                let colon = scan.text.len() > 1 && scan.text[scan.text.len() - 2] == b':';
-                scan.line = match byte {
-                    b':' if colon => Line::Command,
-                    b':' => Line::Head,
-                    b' ' | b'\t' | b'\r' if !colon && scan.text.len() < 256 => Line::Head,
+                scan.line = match scan.text.trim_ascii_start() {
+                    b"::" | b"##[" => Line::Command,
+                    b"" | b":" | b"#" | b"##" if scan.text.len() < 256 => Line::Head,
                     _ => Line::Text,
                 };
             }
             (Line::Command, _) => {
                 scan.text.push(byte);
                 if scan.text.len() > MAX_LINE {
-                    let masks = scan.text.trim_ascii_start().starts_with(MASK_COMMAND);
+                    let masks = commands::masked_bytes(&scan.text).is_some();
                     let from = scan.pos - scan.text.len() as u64;
                     if masks {
                         scan.cover(Cover { from, to: scan.pos, gone: false });
@@ -198,8 +206,19 @@ impl Filter {
         }
     }
 
-    /// Handles a complete line that starts like a command. `ending` is the length of its line end.
-    fn line_is_whole(&mut self, of: usize, ending: u64, spool_end: u64, heard: &mut Vec<Heard>) {
+    fn end_line(&mut self, of: usize, spool_end: u64, heard: &mut Vec<Heard>) {
+        if self.streams[of].line == Line::Command && self.obey(of, 1, spool_end, heard) {
+            return self.problems.skip_line(of);
+        }
+        self.streams[of].text.clear();
+        self.streams[of].line = Line::Head;
+        let found = self.problems.end_line(of);
+        heard.extend(found.and_then(|found| self.annotate(found)).map(|command| (spool_end, command)));
+    }
+
+    /// Handles a complete line that starts like a command. `ending` is the length of its line end. Returns false if
+    /// it is plain text after all.
+    fn obey(&mut self, of: usize, ending: u64, spool_end: u64, heard: &mut Vec<Heard>) -> bool {
         let scan = &mut self.streams[of];
         let text = std::mem::take(&mut scan.text);
         scan.line = Line::Head;
@@ -207,39 +226,60 @@ impl Filter {
         let line = String::from_utf8_lossy(&text);
         let line = line.trim_end_matches('\r');
         if let Some(token) = &self.stopped {
-            if commands::resumes(line, token) {
+            let resumes = commands::resumes(line, token);
+            if resumes {
                 scan.commands.push_back((from, scan.pos));
                 self.stopped = None;
                 heard.push((spool_end, Command::Stop(String::new())));
             }
-            return;
+            return resumes;
         }
-        let Some(command) = commands::parse(line) else { return };
+        let Some(command) = commands::parse(line) else { return false };
         scan.commands.push_back((from, scan.pos));
         match &command {
-            Command::Debug if !self.debug => {
-                scan.cover(Cover { from, to: scan.pos, gone: true });
-                return;
-            }
-            Command::Debug | Command::Shown => return,
+            Command::Debug if !self.debug => scan.cover(Cover { from, to: scan.pos, gone: true }),
             Command::Mask(secret) => {
-                let value = text.trim_ascii_start().len().saturating_sub(MASK_COMMAND.len()) as u64;
+                // With properties, the value is somewhere in the line.
+                let value = commands::masked_bytes(&text).unwrap_or(text.len()) as u64;
                 if value > 0 {
                     scan.cover(Cover { from: to - value, to, gone: false });
                 }
-                self.add_mask(&secret.clone());
+                self.add_mask(secret);
             }
             Command::Stop(token) => self.stopped = Some(token.clone()).filter(|token| !token.is_empty()),
-            Command::Annotate(said) => {
-                let told = &mut self.told[said.level as usize];
-                *told += 1;
-                if *told > MAX_TOLD {
-                    return;
-                }
-            }
             _ => {}
         }
-        heard.push((spool_end, command));
+        heard.extend(self.for_journal(command).map(|command| (spool_end, command)));
+        true
+    }
+
+    /// What the journal stores of a command. While a node may go back to release 0.2, only what that can read.
+    fn for_journal(&mut self, command: Command) -> Option<Command> {
+        let is_old = self.release < Release::THIRD;
+        let changed = match command {
+            Command::Debug | Command::Shown => return None,
+            Command::Annotate(said) => return self.annotate(said),
+            Command::Env(..) if is_old => return Some(Command::Refused("set-env")),
+            Command::Path(_) if is_old => return Some(Command::Refused("add-path")),
+            Command::AddMatcher(_) | Command::RemoveMatcher { .. } if is_old => return None,
+            Command::AddMatcher(file) => self
+                .problems
+                .add(&file)
+                .map_err(|why| format!("cannot use the problem matchers in {file:.200}: {why:.500}")),
+            Command::RemoveMatcher { owner, file } => self
+                .problems
+                .remove(&owner, &file)
+                .map_err(|why| format!("cannot remove problem matchers: {why:.500}")),
+            other => return Some(other),
+        };
+        changed.map_or_else(|why| self.annotate(warning(why)), Some)
+    }
+
+    /// None if the order has enough annotations of this level.
+    fn annotate(&mut self, annotation: Annotation) -> Option<Command> {
+        let told = &mut self.told[annotation.level as usize];
+        *told += 1;
+        (*told <= MAX_TOLD).then_some(Command::Annotate(annotation))
     }
 
     fn learn(&mut self, secret: &str) {
@@ -303,9 +343,11 @@ impl Filter {
     /// Ends an order and returns everything held back: nothing can complete a secret or command any more.
     pub(super) fn flush(&mut self, spool_end: u64, heard: &mut Vec<Heard>) -> Option<Group> {
         for of in 0..2 {
-            if self.streams[of].line == Line::Command {
-                self.line_is_whole(of, 0, spool_end, heard);
+            if self.streams[of].line == Line::Command && self.obey(of, 0, spool_end, heard) {
+                self.problems.skip_line(of);
             }
+            let found = self.problems.end_step(of);
+            heard.extend(found.and_then(|found| self.annotate(found)).map(|command| (spool_end, command)));
         }
         let group = self.take(self.held.len());
         (self.streams, self.told) = Default::default();
@@ -367,7 +409,8 @@ mod tests {
     }
 
     fn secret(words: &[&str]) -> Filter {
-        Filter::new(&words.iter().map(|word| ("S".to_owned(), (*word).to_owned())).collect::<Vec<_>>(), false)
+        let secrets = words.iter().map(|word| ("S".to_owned(), (*word).to_owned())).collect();
+        Filter::new(&Listening { secrets, ..Listening::default() })
     }
 
     fn text(filter: &mut Filter, whole: &str, cuts: usize) -> String {
@@ -453,7 +496,7 @@ mod tests {
         text(&mut filter, &format!("::add-mask::{}\n", "y".repeat(2 * MAX_LINE)), 4096);
         assert!(filter.unmasked().is_some_and(|why| why.contains("of more than 65536 bytes")));
         let secrets = [("BIG".to_owned(), "x".repeat(mask::MAX_BYTES))];
-        let filter = Filter::new(&secrets, false);
+        let filter = Filter::new(&Listening { secrets: secrets.to_vec(), ..Listening::default() });
         assert!(filter.unmasked().is_some_and(|why| why.contains("make BIG shorter") && !why.contains("xx")));
     }
 
@@ -466,7 +509,7 @@ mod tests {
         let (out, groups, _) = through(&mut filter, &pieces);
         assert_eq!(out[0], MASKED, "a beginning is taken for a secret");
         assert!(groups.len() > 50 && out[1].len() == 100 * flood.len(), "{}", groups.len());
-        let long = [MASK_COMMAND, &vec![b'y'; 2 * MAX_LINE], b"\nnext"].concat();
+        let long = [&b"::add-mask::"[..], &vec![b'y'; 2 * MAX_LINE], b"\nnext"].concat();
         let (out, _, heard) = through(&mut Filter::default(), &[(Stream::Stdout, &long)]);
         assert_eq!((out[0].as_slice(), heard), (&b"***\nnext"[..], vec![]));
     }

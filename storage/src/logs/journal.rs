@@ -41,6 +41,9 @@ enum Kept {
     Output(String, String),
     State(String, String),
     Refused(bool),
+    Env(String, String),
+    Path(String),
+    Matchers { add: String, remove: Vec<String> },
 }
 
 #[derive(Debug)]
@@ -142,8 +145,13 @@ fn kept(command: &Command) -> Kept {
         Command::Output(name, value) => Kept::Output(name, value),
         Command::State(name, value) => Kept::State(name, value),
         Command::Refused(name) => Kept::Refused(name == "set-env"),
-        // Never stored, because they have no effect on the attempt.
-        Command::Debug | Command::Shown => Kept::Stop(String::new()),
+        Command::Env(name, value) => Kept::Env(name, value),
+        Command::Path(path) => Kept::Path(path),
+        Command::Matchers { add, remove } => Kept::Matchers { add, remove },
+        // Never stored: they have no effect on the attempt, or are stored as `Matchers`.
+        Command::Debug | Command::Shown | Command::AddMatcher(_) | Command::RemoveMatcher { .. } => {
+            Kept::Stop(String::new())
+        }
     }
 }
 
@@ -155,5 +163,8 @@ fn heard(kept: Kept) -> Command {
         Kept::Output(name, value) => Command::Output(name, value),
         Kept::State(name, value) => Command::State(name, value),
         Kept::Refused(set_env) => Command::Refused(if set_env { "set-env" } else { "add-path" }),
+        Kept::Env(name, value) => Command::Env(name, value),
+        Kept::Path(path) => Command::Path(path),
+        Kept::Matchers { add, remove } => Command::Matchers { add, remove },
     }
 }

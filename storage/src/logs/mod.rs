@@ -16,6 +16,7 @@ mod journal;
 mod lines;
 mod mask;
 mod outline;
+mod problems;
 mod reader;
 mod scan;
 mod sealed;
@@ -85,6 +86,10 @@ pub struct Listening {
     pub secrets: Vec<(String, String)>,
     /// Whether to keep `::debug::` lines.
     pub debug: bool,
+    /// Where the files of problem matchers may be. The first is the workspace.
+    pub directories: Vec<crate::artifacts::Shared>,
+    /// The release that all nodes have.
+    pub release: domain::Release,
 }
 
 /// All logs of this node. Each attempt has its own directory below `root`.
@@ -133,7 +138,7 @@ impl LogStore {
     ) -> Result<SpoolCopier, Error> {
         let (sender, _) = watch::channel(Written::default());
         let paths = (self.log_path(attempt), self.attempt_dir(attempt).join(Self::JOURNAL), spool.to_owned());
-        let filter = listening.map(|to| filter::Filter::new(&to.secrets, to.debug));
+        let filter = listening.map(filter::Filter::new);
         let limits = Limits { output: self.cap_bytes, events };
         let copier = SpoolCopier::open(paths, (limits, filter), sender.clone(), seen)?;
         // The copier may have truncated the log.

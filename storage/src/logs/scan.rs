@@ -28,7 +28,7 @@ pub(super) struct Scan {
 /// What kind of line this is, as far as known.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Line {
-    /// Only white space so far, or one colon.
+    /// Only white space so far, or the first characters of `::` or `##[`.
     #[default]
     Head,
     Command,

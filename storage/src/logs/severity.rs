@@ -24,7 +24,7 @@ impl Severity {
         match line {
             // Shorter than any of the words.
             _ if line.len() < 4 => None,
-            [b':', b':', ..] => match commands::parse(&String::from_utf8_lossy(line))? {
+            _ if commands::may_be_command(line) => match commands::parse(&String::from_utf8_lossy(line))? {
                 Command::Annotate(annotation) => Some(Self::Reported(annotation.level)),
                 _ => None,
             },

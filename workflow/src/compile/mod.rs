@@ -13,11 +13,13 @@ mod placement;
 mod step;
 mod text;
 mod uses;
+mod versions;
 
 pub(crate) use check::{check, computed};
 pub(crate) use extension::{Extension, extension};
 pub use extension::{check_artifacts, mebibytes};
 pub(crate) use job::{DEFAULT_TIMEOUT_MINUTES, MAX_TIMEOUT_MINUTES, seconds, spec};
+pub use step::title_of;
 pub(crate) use text::{text_of, variables};
 pub(crate) use uses::Unfolding;
 pub use uses::{NoFiles, directory_of};

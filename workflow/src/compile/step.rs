@@ -2,11 +2,12 @@
 
 use domain::{Action, ActionSource, Program, Runtime, StepSpec};
 
-use super::text::{checked, env, maybe, path, variables};
+use super::text::{checked, env, maybe, variables};
 use super::uses::{Unfolding, uses};
 use crate::budget::{size_of_texts, size_of_variables};
 use crate::complaints::Complaints;
 use crate::model::{self, Step};
+use crate::schema::first_line;
 
 /// `defaults.run`, for steps that do not set these.
 #[derive(Default, Clone)]
@@ -22,7 +23,7 @@ impl Defaults {
             self.shell = checked(shell, "defaults.run.shell", c);
         }
         if let Some(found) = &found.working_directory {
-            self.working_directory = path(found, "defaults.run.working-directory", c);
+            self.working_directory = checked(found, "defaults.run.working-directory", c);
         }
         self
     }
@@ -98,7 +99,7 @@ fn step(
                 .map(|shell| checked(shell, "shell", c))
                 .unwrap_or_else(|| defaults.shell.clone()),
             working_directory: match working_directory {
-                Some(found) => path(found, "working-directory", c),
+                Some(found) => checked(found, "working-directory", c),
                 None => defaults.working_directory.clone(),
             },
         },
@@ -126,14 +127,16 @@ fn step(
     })
 }
 
-/// The name that GitHub gives a step without one, with at most 100 characters of the script.
+/// The name of a step that has only this script. Its expressions are evaluated when the step is reached.
+#[must_use]
+pub fn title_of(script: &str) -> String {
+    format!("Run {}", first_line(script, 100))
+}
+
+/// The name that GitHub gives a step without one.
 fn title(action: &model::Action) -> String {
     match action {
-        model::Action::Run { script, .. } => {
-            let text = super::text_of(script);
-            let line = text.lines().next().unwrap_or_default();
-            format!("Run {}", line.chars().take(100).collect::<String>())
-        }
+        model::Action::Run { script, .. } => title_of(&super::text_of(script)),
         model::Action::Uses { action, .. } => {
             format!("Run {}", action.value.chars().take(100).collect::<String>())
         }

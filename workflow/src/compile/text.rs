@@ -3,12 +3,15 @@
 use domain::Variables;
 
 use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut};
+use crate::diagnostic::cut;
 use crate::model::{Dynamic, Located};
 use crate::template::{Content, Template};
 
 fn written(expression: &crate::expression::Expression) -> String {
-    format!("${{{{ {} }}}}", expression.text())
+    expression
+        .interpolated
+        .as_deref()
+        .map_or_else(|| format!("${{{{ {} }}}}", expression.text()), str::to_owned)
 }
 
 /// The value from the file, or its expression in `${{ }}`.
@@ -81,23 +84,4 @@ pub(super) fn checked(found: &Located<Dynamic<String>>, of: &str, c: &mut Compla
         c.unsupported(found.at, format!("{of} contains a NUL character"));
     }
     text
-}
-
-/// A path within the workspace. An expression is not checked.
-pub(super) fn path(found: &Located<Dynamic<String>>, of: &str, c: &mut Complaints) -> String {
-    let text = checked(found, of, c);
-    if let Dynamic::Is(text) = &found.value {
-        within(text, found.at, of, c);
-    }
-    text
-}
-
-/// Refuses a path outside the workspace.
-pub(super) fn within(text: &str, at: At, of: &str, c: &mut Complaints) {
-    let outside = text.starts_with('/') || text.split('/').any(|part| part == "..");
-    if outside || text.len() > 1024 {
-        let shown = cut(text);
-        let expected = "expected a relative path without .. of at most 1024 bytes";
-        c.unsupported(at, format!("{of} is {shown:?}, {expected}"));
-    }
 }

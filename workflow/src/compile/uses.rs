@@ -1,11 +1,11 @@
 //! Converts `uses` of a step: actions built into Troupe, images, and actions of this and other repositories.
 
-use domain::{Action, ActionSource, Native, Program, Variables};
+use domain::{Action, ActionSource, Native, Program, Runtime, Variables};
 
 use super::step::{Defaults, inputs, steps};
 use crate::budget::Budget;
 use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut};
+use crate::diagnostic::{At, cut, nearest};
 use crate::library::{Missing, Place, Used};
 use crate::model::{ActionInput, Files, Located, Pinned, Runs};
 use crate::remote::Remote;
@@ -114,7 +114,9 @@ pub(super) fn uses(
         && (what == Native::Checkout
             || !remote.as_ref().is_some_and(|at| unfolding.files.prefers_javascript(at)))
     {
-        return Some(Action::Native { what, with: inputs(with) });
+        let version =
+            super::versions::behaviour(what, path.split_once('@').map_or("", |(_, git_ref)| git_ref));
+        return Some(Action::Native { what, with: inputs(with), version: version.into() });
     }
     let Some(remote) = remote else {
         c.invalid(action.at, format!("{:?} names no action. Expected OWNER/NAME[/PATH]@REF", cut(name)));
@@ -182,6 +184,16 @@ fn unfold(
         return None;
     }
     let read = read.as_ref()?;
+    let is_container = matches!(&read.runs, Runs::Program { runtime: Runtime::Container { .. }, .. });
+    let built_in = ["args", "entrypoint"].into_iter().filter(|_| is_container);
+    let known: Vec<_> = read.inputs.iter().map(|input| input.name.as_str()).chain(built_in).collect();
+    let is_unknown =
+        |name: &str| !name.is_empty() && known.iter().all(|known| !known.eq_ignore_ascii_case(name));
+    // The action still gets it, as on GitHub.
+    if let Some((name, _)) = given.iter().find(|(name, _)| is_unknown(name)) {
+        let hint = nearest(known.iter().copied(), name).map(|near| format!(". Did you mean {near:?}?"));
+        c.warn(action.at, format!("the action has no input {:?}{}", cut(name), hint.unwrap_or_default()));
+    }
     let inputs = taken(&read.inputs, given);
     let (read, outputs) = match &read.runs {
         Runs::Steps { steps, outputs } => (steps, outputs.clone()),

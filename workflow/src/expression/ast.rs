@@ -11,6 +11,8 @@ use crate::budget::ENTRY;
 pub struct Expression {
     pub(crate) text: Arc<str>,
     pub(crate) root: Arc<Node>,
+    /// For text with expressions in it, that text. `text` is then the call of `format` that puts it together.
+    pub(crate) interpolated: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -104,7 +106,9 @@ impl Expression {
 
     /// About the bytes that the text and its tree take.
     pub(crate) fn size(&self) -> usize {
-        2 * self.text.len() + ENTRY * self.root.count()
+        2 * self.text.len()
+            + self.interpolated.as_ref().map_or(0, |text| text.len())
+            + ENTRY * self.root.count()
     }
 }
 

@@ -19,7 +19,7 @@ impl Expression {
         let tokens = lex(text)?;
         let mut parser = Parser { text, tokens: &tokens, at: 0, depth: 0, scope };
         let root = if tokens.is_empty() { Node::Literal(Value::Null) } else { parser.whole()? };
-        Ok(Self { text: Arc::from(text.trim()), root: Arc::new(root) })
+        Ok(Self { text: Arc::from(text.trim()), root: Arc::new(root), interpolated: None })
     }
 }
 

@@ -38,7 +38,7 @@ static INPUT: Definition = Definition::of(&[
 
 static OUTPUT: Definition = Definition::of(&[Accepted::Map(&Mapping::of(&[
     may("description", &TEXT),
-    must("value", &Definition::within(ACTION_OUTPUT, &[Accepted::Text])),
+    may("value", &Definition::within(ACTION_OUTPUT, &[Accepted::Text])),
 ]))]);
 
 static COMPOSITE: Mapping = Mapping::of(&[must("using", &NON_EMPTY), must("steps", &STEPS)]);

@@ -20,14 +20,25 @@ static NAMES: [&str; EVENTS.len()] = {
     names
 };
 
+/// People also write these for events that do not have them.
+const FILTERS: Accepted = Accepted::Ignoring(&[
+    "types",
+    "branches",
+    "branches-ignore",
+    "tags",
+    "tags-ignore",
+    "paths",
+    "paths-ignore",
+]);
+
 /// An event without options.
-static NOTHING: Definition = Definition::of(&[Accepted::Null]);
+static NOTHING: Definition = Definition::of(&[Accepted::Null, FILTERS]);
 
 /// An event with these optional keys.
 macro_rules! event {
     ($($key:expr),* $(,)?) => {{
         static KEYS: Mapping = Mapping::of(&[$($key),*]);
-        static EVENT: Definition = Definition::of(&[Accepted::Null, Accepted::Map(&KEYS)]);
+        static EVENT: Definition = Definition::of(&[Accepted::Null, Accepted::Map(&KEYS), FILTERS]);
         &EVENT
     }};
 }
@@ -135,6 +146,7 @@ pub(crate) fn types_of(event: &str) -> &'static [&'static str] {
 
 static PULL_REQUEST: Definition = Definition::of(&[
     Accepted::Null,
+    FILTERS,
     Accepted::Map(&Mapping::of(&[
         types!("assigned" "unassigned" "labeled" "unlabeled" "opened" "edited" "closed" "reopened" "synchronize"
             "converted_to_draft" "locked" "unlocked" "enqueued" "dequeued" "milestoned" "demilestoned"

@@ -21,7 +21,7 @@ mod workflow;
 pub(crate) use action::{COMPOSITE_ACTION, CONTAINER_ACTION, NODE_ACTION};
 pub(crate) use events::types_of;
 pub(crate) use read::{UNDECIDED, read};
-pub(crate) use scalar::{explained, read_text};
+pub(crate) use scalar::{explained, first_line, read_text};
 pub(crate) use scopes::{ACTION_CONDITION, JOB_SECRETS, STEP_CONDITION, WORKFLOW_OUTPUT};
 pub(crate) use scopes::{JOB as IN_JOB, JOB_CONDITION};
 
@@ -48,6 +48,8 @@ pub(crate) enum Accepted {
     Words(&'static [&'static str]),
     List(&'static Definition),
     Map(&'static Mapping),
+    /// With a map: GitHub ignores these keys, unless the map has them. They get a warning.
+    Ignoring(&'static [&'static str]),
     /// Troupe's own YAML, which `compile` reads.
     Foreign,
 }

@@ -55,11 +55,25 @@ impl Reader<'_> {
                     .iter()
                     .filter_map(|form| if let Accepted::Map(map) = form { Some(*map) } else { None })
                     .collect();
+                let is_ignored = |key: &str| {
+                    let ignores =
+                        |form: &Accepted| matches!(form, Accepted::Ignoring(keys) if keys.contains(&key));
+                    definition.accepted.iter().any(ignores)
+                        && maps.iter().all(|map| map.property(key).is_none())
+                };
+                let (ignored, entries): (Vec<_>, Vec<_>) =
+                    entries.iter().partition(|(key, _)| is_ignored(&key.text));
+                for (key, _) in &ignored {
+                    self.complaints
+                        .warn(key.at, format!("this event has no filter `{}`, so it is ignored", key.text));
+                }
                 if maps.is_empty() {
-                    self.complaints.invalid(at, "A mapping was not expected");
+                    if ignored.is_empty() || !entries.is_empty() {
+                        self.complaints.invalid(at, "A mapping was not expected");
+                    }
                     return Template { at, content: Content::Map(Vec::new()) };
                 }
-                self.map(at, entries, maps, scope)
+                self.map(at, &entries, maps, scope)
             }
         }
     }
@@ -68,7 +82,7 @@ impl Reader<'_> {
     fn map(
         &mut self,
         at: At,
-        entries: &[(Key, Node)],
+        entries: &[&(Key, Node)],
         mut maps: Vec<&'static Mapping>,
         scope: Scope,
     ) -> Template {

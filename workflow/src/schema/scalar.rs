@@ -70,12 +70,34 @@ pub(crate) fn read_text(text: &str, at: At, scope: Scope, complaints: &mut Compl
         return as_it_is();
     }
     match Expression::parse(&put_together(&read), &scope) {
-        Ok(expression) => Template { at, content: Content::Expression(expression) },
+        Ok(expression) => Template {
+            at,
+            content: Content::Expression(Expression { interpolated: Some(text.into()), ..expression }),
+        },
         Err(error) => {
             complaints.invalid(at, error.to_string());
             as_it_is()
         }
     }
+}
+
+/// The first line of a text, cut after about this many characters, but never within an expression.
+pub(crate) fn first_line(text: &str, most: usize) -> String {
+    let (text, mut line) = (text.trim_start(), String::new());
+    for part in split(text).unwrap_or_else(|()| vec![Part::Text(text)]) {
+        let left = most.saturating_sub(line.chars().count());
+        match part {
+            Part::Inside(inside) if left > 0 => line.extend([OPEN, inside, "}}"]),
+            Part::Inside(_) => break,
+            Part::Text(text) => {
+                line.extend(text.lines().next().unwrap_or_default().chars().take(left));
+                if text.contains('\n') {
+                    break;
+                }
+            }
+        }
+    }
+    line
 }
 
 /// A piece of text with expressions in it.

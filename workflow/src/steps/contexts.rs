@@ -28,6 +28,10 @@ impl Course {
         if self.given.spec.expressions {
             env.insert(0, ("CI".to_owned(), "true".to_owned()));
             env.push(("GITHUB_ACTION".to_owned(), called.to_owned()));
+            env.extend(
+                ["GITHUB_ACTION_REPOSITORY", "GITHUB_ACTION_REF"]
+                    .map(|name| (name.to_owned(), String::new())),
+            );
             if let Some(action) = self.levels.last().and_then(|level| level.action.as_ref()) {
                 env.push(("GITHUB_ACTION_PATH".to_owned(), action.path.clone()));
             }
@@ -98,6 +102,16 @@ impl Course {
         }
         all
     }
+}
+
+/// The contexts for the inputs of an action and their defaults, which see the action's own repository and ref.
+pub(super) fn of_action(contexts: &Object, source: Option<&ActionSource>) -> Object {
+    let Some(source) = source else { return contexts.clone() };
+    let own = [
+        ("action_repository", Value::text(&source.repository)),
+        ("action_ref", Value::text(&source.git_ref)),
+    ];
+    contexts.with([("github", with(contexts.get("github").unwrap_or(&Value::Null), own))])
 }
 
 /// Adds names to a map, or replaces their values.

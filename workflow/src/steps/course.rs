@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use domain::{Action, Annotation, Native, Outcome, StepSpec, Variables};
 
 use super::commands::Command;
+use super::contexts::of_action;
 use super::end::{Annotations, End, Note};
 use super::evaluate::{Evaluator, replace, to_object};
 use super::kept::Kept;
@@ -33,10 +34,8 @@ struct Open {
     may_fail: bool,
     /// The level of the action whose time limit applies, if it ends before the step's own.
     limited_by: Option<usize>,
-    /// From `set-output` commands.
-    outputs: Vec<(String, String)>,
-    /// From `save-state` commands.
-    states: Vec<(String, String)>,
+    /// What the commands in its output have set.
+    commands: Understood,
     refused: Option<&'static str>,
 }
 
@@ -156,15 +155,26 @@ impl Course {
         let Some(open) = &mut self.open else { return };
         match command {
             Command::Annotate(annotation) => self.annotations.add(open.order.step, annotation),
-            Command::Output(name, value) => open.outputs.push((name, value)),
+            Command::Output(name, value) => open.commands.outputs.push((name, value)),
+            Command::Env(name, value) if open.order.allows_unsecure_commands() => {
+                open.commands.env.push((name, value))
+            }
+            Command::Path(path) if open.order.allows_unsecure_commands() => open.commands.paths.push(path),
+            Command::Env(..) => open.refused = Some("set-env"),
+            Command::Path(_) => open.refused = Some("add-path"),
             Command::Refused(name) => open.refused = Some(name),
             // The log limits the number of masks, but does not count blanks or what only differs in line ends.
             Command::Mask(secret) if secret.trim().is_empty() => {}
             Command::Mask(secret) => {
                 self.given.secrets.insert(secret.trim_end_matches(['\r', '\n']).to_owned());
             }
-            Command::State(name, value) => open.states.push((name, value)),
-            Command::Stop(_) | Command::Debug | Command::Shown => {}
+            Command::State(name, value) => open.commands.states.push((name, value)),
+            Command::Stop(_)
+            | Command::Debug
+            | Command::Shown
+            | Command::AddMatcher(_)
+            | Command::RemoveMatcher { .. }
+            | Command::Matchers { .. } => {}
         }
     }
 
@@ -199,7 +209,12 @@ impl Course {
         }
         if let Some(why) = understood.left_out {
             self.say(step, &why);
-            self.annotations.warn(step, why);
+            self.annotations.note(step, domain::Level::Warning, why);
+        }
+        if understood.has_node_options {
+            let why = "NODE_OPTIONS cannot be set for later steps; set it in `env` instead";
+            self.say(step, why);
+            self.annotations.note(step, domain::Level::Error, why.to_owned());
         }
         replace(&mut self.env, understood.env);
         self.paths.extend(understood.paths);
@@ -233,15 +248,13 @@ impl Course {
     /// Takes all that a step leaves for later: from its commands, its files and its answer. Drops it if the job
     /// has no room for it.
     fn understand(&mut self, open: &mut Open, over: &mut Over) -> Understood {
-        let mut found = over.written.understand();
+        let mut found = over.written.understand(std::mem::take(&mut open.commands));
         if let Some(name) = open.refused {
             found.wrong.push(format!(
                 "the command {name} is disabled; write to the file $GITHUB_ENV or $GITHUB_PATH instead"
             ));
         }
-        found.outputs.splice(..0, open.outputs.drain(..));
         found.outputs.append(&mut over.answer.outputs);
-        found.states.splice(..0, open.states.drain(..));
         let of_post = match (&open.used, &open.order.what) {
             (Some(used), _) if open.stage != Stage::Post => used.size_of_post(),
             (_, What::Native { with, env, .. }) if over.answer.post.is_some() => {
@@ -321,12 +334,12 @@ impl Course {
         if self.levels.len() == 1 && step.name.contains("${{") {
             // If a name cannot be evaluated or would show a secret, keep it as written.
             let name = e.text("name", &step.name).ok().filter(|name| !self.holds_secret(name));
-            let name = name.map(|name| name.chars().take(MAX_NAME).collect());
+            let name =
+                name.map(|name| name.lines().next().unwrap_or_default().chars().take(MAX_NAME).collect());
             self.notes.extend(name.map(|name| Note::Named { step: self.index(), name }));
         }
-        let failed = self.levels.last().is_some_and(Level::failed);
-        let cancelled = self.stopped.is_some();
-        if !e.condition(&step.condition, graph::Steps { failed, cancelled })? {
+        let status = self.levels[self.levels.len() - 1].status(self.stopped.is_some());
+        if !e.condition(&step.condition, status)? {
             self.finish((None, None, Outcome::Skipped), false, &[], String::new());
             return Ok(None);
         }
@@ -335,6 +348,9 @@ impl Course {
         let mut used = None;
         let what = match &step.action {
             Action::Composite { path, inputs, steps, outputs, source } => {
+                let lasting =
+                    e.condition(&step.condition, graph::Steps { cancelled: true, ..status }) == Ok(true);
+                e.contexts = of_action(&e.contexts, source.as_ref());
                 let inputs = e.variables("with", &last_of_each(inputs))?;
                 if self.levels.len() > MAX_NESTING {
                     return Err(format!("{path}: actions are nested more than {MAX_NESTING} levels deep"));
@@ -344,8 +360,17 @@ impl Course {
                 let (outputs, index, source) = (outputs.clone(), self.index(), (**source).clone());
                 let env = [self.env_of_actions(), own].concat();
                 let (limit_ms, ends_at) = (own_limit, None);
-                let action =
-                    level::Action { path, source, inputs, outputs, env, limit_ms, ends_at, may_fail };
+                let action = level::Action {
+                    path,
+                    source,
+                    inputs,
+                    outputs,
+                    env,
+                    limit_ms,
+                    ends_at,
+                    may_fail,
+                    lasting,
+                };
                 self.begin(index);
                 self.levels.push(Level::new(steps, Some(action)));
                 return Ok(None);
@@ -364,7 +389,7 @@ impl Course {
                     path: self.paths.clone(),
                 }
             }
-            Action::Native { what, with } => {
+            Action::Native { what, with, version } => {
                 let mut with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
                 if *what == Native::Checkout && input(&with, "token").is_empty() {
                     // The default in GitHub's own action.
@@ -374,7 +399,7 @@ impl Course {
                     );
                 }
                 let env = self.with_facts(env, &self.called());
-                What::Native { what: *what, with, env, post: None }
+                What::Native { what: *what, version: **version, with, env, post: None }
             }
             Action::Docker { image, with } => {
                 let with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
@@ -432,8 +457,7 @@ impl Course {
             used,
             may_fail: false,
             limited_by: None,
-            outputs: Vec::new(),
-            states: Vec::new(),
+            commands: Understood::default(),
             refused: None,
         });
         Next::Order(order)

@@ -59,10 +59,10 @@ impl Annotations {
         self.kept.push(annotation);
     }
 
-    /// Adds a warning about a step, if there is room.
-    pub(super) fn warn(&mut self, step: u16, message: String) {
+    /// Adds a message of Troupe about a step, if there is room.
+    pub(super) fn note(&mut self, step: u16, level: Level, message: String) {
         let (title, file, line, column) = (String::new(), String::new(), 0, 0);
-        self.add(step, Annotation { level: Level::Warning, message, title, file, line, column, step });
+        self.add(step, Annotation { level, message, title, file, line, column, step });
     }
 
     /// Adds an annotation of a step, if there is room.

@@ -145,7 +145,7 @@ impl Evaluator<'_> {
     pub(super) fn condition(&self, text: &str, steps: graph::Steps) -> Result<bool, String> {
         let text = text.trim();
         if text.is_empty() || text.eq_ignore_ascii_case("success()") {
-            return Ok(!steps.failed && !steps.cancelled);
+            return Ok(!steps.failed && !steps.is_interrupted());
         }
         let parsed = Expression::parse(text, &CONDITION).and_then(|expression| {
             if expression.asks_for_status() {

@@ -6,6 +6,7 @@ use domain::{ActionSource, Outcome, StepSpec, Variables};
 
 use super::evaluate::to_object;
 use crate::expression::{Object, Value};
+use crate::graph;
 
 /// A list of steps and its progress.
 #[derive(Debug, Clone)]
@@ -39,6 +40,8 @@ pub(super) struct Action {
     pub(super) ends_at: Option<u64>,
     /// Whether the step that uses the action may fail.
     pub(super) may_fail: bool,
+    /// Whether the condition of that step also holds after a cancel.
+    pub(super) lasting: bool,
 }
 
 impl Action {
@@ -67,6 +70,16 @@ impl Level {
 
     pub(super) fn failed(&self) -> bool {
         self.outcome.is_some()
+    }
+
+    /// What the condition of the current step asks about.
+    pub(super) fn status(&self, cancelled: bool) -> graph::Steps {
+        let lasting = self.action.as_ref().is_some_and(|action| action.lasting);
+        graph::Steps {
+            failed: self.failed(),
+            cancelled,
+            lasting: lasting && self.outcome != Some(Outcome::Cancelled),
+        }
     }
 
     /// The context `steps`.

@@ -18,6 +18,7 @@ mod files;
 mod kept;
 mod level;
 mod limits;
+pub mod matchers;
 mod order;
 mod over;
 mod programs;

@@ -70,6 +70,8 @@ pub enum What {
     /// An action that is built into Troupe.
     Native {
         what: Native,
+        /// See [`domain::Action::Native`].
+        version: u16,
         with: BTreeMap<String, String>,
         /// Later ones win.
         env: Variables,
@@ -111,4 +113,13 @@ pub enum Args {
     /// As on a command line. Empty for the image's own.
     Text(String),
     List(Vec<String>),
+}
+
+impl Order {
+    /// Whether `set-env` and `add-path` are obeyed. Otherwise anybody who can print a line could use them.
+    pub(super) fn allows_unsecure_commands(&self) -> bool {
+        let (What::Run { env, .. } | What::Native { env, .. } | What::Docker { env, .. }) = &self.what;
+        let found = env.iter().rfind(|(name, _)| name == "ACTIONS_ALLOW_UNSECURE_COMMANDS");
+        found.is_some_and(|(_, value)| value.trim().eq_ignore_ascii_case("true"))
+    }
 }

@@ -49,7 +49,7 @@ pub struct Post {
 }
 
 /// The parsed contents of [`Written`].
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Understood {
     pub(super) outputs: Vec<(String, String)>,
     pub(super) env: Vec<(String, String)>,
@@ -60,12 +60,17 @@ pub(super) struct Understood {
     pub(super) wrong: Vec<String>,
     /// A warning about what is not kept.
     pub(super) left_out: Option<String>,
+    /// Whether the step tried to set `NODE_OPTIONS`, which would change how actions run.
+    pub(super) has_node_options: bool,
 }
 
 impl Written {
-    /// Valid parts count even if others are invalid.
-    pub(super) fn understand(&self) -> Understood {
-        let mut found = Understood::default();
+    /// Adds the files to what the commands have set. Valid parts count even if others are invalid.
+    pub(super) fn understand(&self, mut found: Understood) -> Understood {
+        if found.env.iter().any(|(name, _)| name.is_empty() || name.contains('=')) {
+            found.wrong.push("set-env: expected the name of a variable".to_owned());
+            found.env.clear();
+        }
         for name in &self.bad {
             let why = format!("{name}: larger than 1 MiB, or not a regular file");
             match *name {
@@ -78,25 +83,22 @@ impl Written {
             }
         }
         match files::pairs(&self.output) {
-            Ok(pairs) => found.outputs = pairs,
+            Ok(pairs) => found.outputs.extend(pairs),
             Err(why) => found.wrong.push(format!("GITHUB_OUTPUT: {why}")),
         }
         match files::pairs(&self.env) {
-            Ok(pairs) => {
-                let (refused, env) =
-                    pairs.into_iter().partition(|(name, _)| name.eq_ignore_ascii_case("NODE_OPTIONS"));
-                found.env = env;
-                if !Vec::is_empty(&refused) {
-                    found.wrong.push("GITHUB_ENV: NODE_OPTIONS cannot be set here".to_owned());
-                }
-            }
+            Ok(pairs) => found.env.extend(pairs),
             Err(why) => found.wrong.push(format!("GITHUB_ENV: {why}")),
         }
         match files::pairs(&self.state) {
-            Ok(pairs) => found.states = pairs,
+            Ok(pairs) => found.states.extend(pairs),
             Err(why) => found.wrong.push(format!("GITHUB_STATE: {why}")),
         }
-        found.paths = files::paths(&self.path);
+        found.paths.extend(files::paths(&self.path));
+        found.paths.retain(|path| !path.is_empty());
+        let count = found.env.len();
+        found.env.retain(|(name, _)| !name.eq_ignore_ascii_case("NODE_OPTIONS"));
+        found.has_node_options = found.env.len() < count;
         found
     }
 }

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use domain::{Action, ActionSource, Hook, Native, Program, Runtime, StepSpec, Variables};
 
+use super::contexts::of_action;
 use super::evaluate::{Evaluator, replace, to_object};
 use super::order::{Args, Image, What};
 use super::over;
 use super::{Course, level, server_url};
-use crate::expression::{Environment, NoEnvironment, Object, Value};
+use crate::expression::{Environment, NoEnvironment, Object};
 use crate::graph;
 
 /// Contexts that actions do not see, so that they behave the same wherever they are used.
@@ -151,15 +152,20 @@ impl Course {
             match what {
                 ToDo::Native { what, with, env, post } => {
                     if self.is_succeeding() || !post.on_success {
-                        let what = What::Native { what, with, env, post: Some(post.state) };
+                        let what = What::Native { what, version: 0, with, env, post: Some(post.state) };
                         return Some((step, Ok((None, what))));
                     }
                 }
                 ToDo::Program(mut used) => {
-                    // The action may ask how the job went.
-                    let job = self.contexts(&[]).get("job").cloned().unwrap_or(Value::Null);
-                    used.contexts = used.contexts.with([("job", job)]);
-                    match self.is_wanted(&used.contexts, &used.program.post, files) {
+                    // It sees the end of the job. Within another action, `steps` stays that action's.
+                    let end = self.contexts(&[]);
+                    let names = if used.path.len() == 1 { &["job", "steps"][..] } else { &["job"] };
+                    let late = names.iter().filter_map(|name| Some((name, end.get(name)?.clone())));
+                    used.contexts = used.contexts.with(late);
+                    let with_env = self.with_env(&used.contexts, (&used.env_around, &used.own_env), files);
+                    match with_env
+                        .and_then(|(contexts, _)| self.is_wanted(&contexts, &used.program.post, files))
+                    {
                         Ok(true) => {
                             let what = self.program(&used, Stage::Post, files);
                             return Some((step, what.map(|what| (Some(*used), what))));
@@ -194,7 +200,8 @@ impl Course {
 
     /// Whether an action's condition for what it does before or after all steps is true.
     fn is_wanted(&self, contexts: &Object, hook: &Hook, files: &dyn Environment) -> Result<bool, String> {
-        let steps = graph::Steps { failed: !self.is_succeeding(), cancelled: self.stopped.is_some() };
+        let steps =
+            graph::Steps { failed: !self.is_succeeding(), cancelled: self.stopped.is_some(), lasting: false };
         let condition = match hook.condition.trim() {
             "" => "always()".to_owned(),
             condition => format!("always() && ({condition})"),
@@ -242,7 +249,9 @@ impl Course {
     ) -> Result<What, String> {
         let Program { source, path, inputs, runtime, pre, main, post } = &used.program;
         let (contexts, env) = self.with_env(&used.contexts, (&used.env_around, &used.own_env), files)?;
-        let with = self.seeing(&contexts, files).variables("with", &last_of_each(inputs))?;
+        let with = self
+            .seeing(&of_action(&contexts, source.as_ref()), files)
+            .variables("with", &last_of_each(inputs))?;
         let program = match stage {
             Stage::Pre => &pre.program,
             Stage::Main => main,
@@ -250,8 +259,9 @@ impl Course {
         };
         let mut env = self.with_facts([self.env.clone(), env].concat(), &used.called);
         if let Some(source) = source {
-            env.push(("GITHUB_ACTION_REPOSITORY".to_owned(), source.repository.clone()));
-            env.push(("GITHUB_ACTION_REF".to_owned(), source.git_ref.clone()));
+            let own =
+                [("GITHUB_ACTION_REPOSITORY", &source.repository), ("GITHUB_ACTION_REF", &source.git_ref)];
+            replace(&mut env, own.map(|(name, value)| (name.to_owned(), value.clone())).into());
         }
         let states = self.states.get(&used.path).into_iter().flatten();
         env.extend(states.map(|(name, value)| (format!("STATE_{name}"), value.clone())));

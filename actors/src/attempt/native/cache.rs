@@ -33,7 +33,10 @@ struct ToKeep {
 pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone, String> {
     let (mut done, hit) = find(ctx, with).await?;
     if !hit {
-        let of = |name: &str| with.get(name).cloned().unwrap_or_default();
+        let of = |name: &str| {
+            let found = with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+            found.map(|(_, value)| value.clone()).unwrap_or_default()
+        };
         let state = serde_json::to_string(&ToKeep { key: of("key"), path: of("path") });
         done.post = Some(Post { on_success: true, state: state.map_err(|e| e.to_string())? });
     }
@@ -47,7 +50,7 @@ pub(super) async fn restore(ctx: &NativeContext, with: &Inputs) -> Result<Native
 
 /// `actions/cache/save`.
 pub(super) async fn save(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone, String> {
-    let inputs = known(ctx, "actions/cache/save", with, &["key", "path"], &IGNORED).await?;
+    let inputs = known(ctx, "actions/cache/save", with, &["key", "path"], &IGNORED).await;
     keep_or_warn(ctx, inputs.get("key"), inputs.get("path")).await
 }
 
@@ -58,11 +61,9 @@ pub(super) async fn post(ctx: &NativeContext, _: &Inputs, state: &str) -> Result
     keep_or_warn(ctx, &key, &path).await
 }
 
-/// A cache that cannot be saved only causes a warning. Invalid input fails the step.
+/// A cache that cannot be saved only causes a warning.
 async fn keep_or_warn(ctx: &NativeContext, key: &str, path: &str) -> Result<NativeDone, String> {
-    key::check(key).map_err(|e| e.to_string())?;
-    let paths = Paths::parse(path, &workspace_of(ctx)).map_err(|e| e.to_string())?;
-    if let Err(why) = keep(ctx, key, paths).await {
+    if let Err(why) = keep(ctx, key.trim(), path).await {
         ctx.lines.warn(&format!("the cache was not saved: {why}")).await;
     }
     Ok(NativeDone::default())
@@ -79,28 +80,38 @@ fn repo_of(ctx: &NativeContext) -> Result<RepoId, String> {
 /// Restores a cache if there is one. The flag says whether the first key matched exactly.
 async fn find(ctx: &NativeContext, with: &Inputs) -> Result<(NativeDone, bool), String> {
     let all = ["key", "path", "restore-keys", "lookup-only", "fail-on-cache-miss"];
-    let inputs = known(ctx, "actions/cache", with, &all, &IGNORED).await?;
+    let inputs = known(ctx, "actions/cache", with, &all, &IGNORED).await;
     let (lookup_only, must) = (
         flag("lookup-only", inputs.get("lookup-only"))?,
         flag("fail-on-cache-miss", inputs.get("fail-on-cache-miss"))?,
     );
     let keys = key::all(inputs.get("key"), inputs.get("restore-keys")).map_err(|e| e.to_string())?;
-    let paths = Paths::parse(inputs.get("path"), &workspace_of(ctx)).map_err(|e| e.to_string())?;
+    let paths = match Paths::parse(inputs.get("path"), &workspace_of(ctx)) {
+        Ok(paths) => Some(paths),
+        Err(error) if inputs.get("path").is_empty() => return Err(error.to_string()),
+        // It may be valid on GitHub, and a job works without its cache.
+        Err(error) => {
+            ctx.lines.warn(&format!("cannot restore a cache: {error}")).await;
+            None
+        }
+    };
     let repo = repo_of(ctx)?;
     let scopes = ctx.parts.cache_scopes(repo, &ctx.event).await;
     let state = ctx.parts.replica.state();
-    let found =
-        key::find(&state, repo, &scopes, paths.version(), &keys).map(|(entry, hit)| (entry.clone(), hit));
+    let found = paths.and_then(|paths| {
+        key::find(&state, repo, &scopes, paths.version(), &keys)
+            .map(|(entry, hit)| (entry.clone(), hit, paths))
+    });
     drop(state);
     let mut done = NativeDone::default();
     done.outputs.insert("cache-primary-key".to_owned(), keys[0].clone());
     let restored = match found {
         None => None,
-        Some((entry, hit)) if lookup_only => {
+        Some((entry, hit, _)) if lookup_only => {
             ctx.lines.say(&format!("Cache found and can be restored from key: {}", entry.key)).await;
             Some((entry, hit))
         }
-        Some((entry, hit)) => match bring(ctx, &entry, paths).await {
+        Some((entry, hit, paths)) => match bring(ctx, &entry, paths).await {
             Ok(()) => {
                 used(ctx, repo, &entry).await;
                 ctx.lines
@@ -159,7 +170,9 @@ async fn bring(ctx: &NativeContext, entry: &CacheEntry, paths: Paths) -> Result<
 }
 
 /// Saves the files that match the paths, and tells the cluster.
-async fn keep(ctx: &NativeContext, key: &str, paths: Paths) -> Result<(), String> {
+async fn keep(ctx: &NativeContext, key: &str, path: &str) -> Result<(), String> {
+    key::check(key).map_err(|e| e.to_string())?;
+    let paths = Paths::parse(path, &workspace_of(ctx)).map_err(|e| e.to_string())?;
     let repo = repo_of(ctx)?;
     if !key::may_keep(&ctx.event) {
         ctx.lines.say("Caches are not saved for runs from forks.").await;

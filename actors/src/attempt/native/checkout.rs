@@ -10,6 +10,7 @@ use rustix::fs::OFlags;
 
 use super::credentials::{Credentials, Pushing};
 use super::{Inputs, NativeContext, NativeDone};
+use crate::contexts::environment::WORKSPACE;
 use crate::contexts::urls;
 use addresses::Trust;
 use sources::{
@@ -22,8 +23,14 @@ use workflow::Remote;
 pub(in crate::attempt) const OBJECTS: &str = "/troupe-objects";
 
 /// Inputs without effect.
-const IGNORED: [&str; 5] =
-    ["ssh-strict", "set-safe-directory", "github-server-url", "show-progress", "filter"];
+const IGNORED: [&str; 6] = [
+    "allow-unsafe-pr-checkout",
+    "ssh-strict",
+    "set-safe-directory",
+    "github-server-url",
+    "show-progress",
+    "filter",
+];
 
 /// Maximum number of lines in `sparse-checkout`.
 const MAX_PATTERNS: usize = 1000;
@@ -47,6 +54,8 @@ struct Wanted {
     lfs: bool,
     /// Inputs that were given and have no effect.
     ignored: Vec<String>,
+    /// Inputs that the action does not have.
+    unknown: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -100,7 +109,7 @@ impl Wanted {
                 }
                 "sparse-checkout-cone-mode" => wanted.cone = flag(name, value)?,
                 known if IGNORED.contains(&known) => wanted.ignored.push(known.to_owned()),
-                _ => return Err(format!("{name}: actions/checkout has no such input")),
+                _ => wanted.unknown.push(name.clone()),
             }
         }
         Ok(wanted)
@@ -118,6 +127,14 @@ fn flag(name: &str, value: &str) -> Result<bool, String> {
         "false" => Ok(false),
         _ => Err(format!("{name}: expected true or false, found {value:?}")),
     }
+}
+
+/// A path relative to the workspace, without `.` and `..`. It may be absolute.
+fn below(workspace: &str, path: &str) -> Result<String, String> {
+    let whole = trees::normalized(&Path::new(workspace).join(path));
+    let rest =
+        whole.strip_prefix(workspace).map_err(|_| format!("path: {path:?} is not in the workspace"))?;
+    Ok(rest.to_string_lossy().into_owned())
 }
 
 /// One pattern per line.
@@ -149,7 +166,11 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     let (id, repo) =
         ctx.repo.as_ref().ok_or("there is no repository to check out: this run belongs to none")?;
     let named = ctx.env.iter().rev().find(|(name, _)| name == "GITHUB_REPOSITORY");
-    let wanted = Wanted::of(with, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
+    let mut wanted = Wanted::of(with, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
+    wanted.path = below(&ctx.parts.seen(&ctx.directories.workspace, WORKSPACE), &wanted.path)?;
+    for name in &wanted.unknown {
+        ctx.lines.warn(&format!("{name}: actions/checkout has no such input")).await;
+    }
     if !wanted.ignored.is_empty() {
         ctx.lines.say(&format!("ignored inputs: {}", wanted.ignored.join(", "))).await;
     }
@@ -322,13 +343,18 @@ mod tests {
         assert!(!found.clean && wanted(&[])?.clean);
         assert_eq!((found.submodules, found.lfs, found.tags, found.cone), (Nesting::All, true, true, false));
         assert_eq!(found.sparse, ["src", "!docs"]);
+        assert_eq!(wanted(&[("typo", "1")])?.unknown, ["typo"]);
+        assert_eq!(
+            ["", "/w/a", "./b/../a/"].map(|path| below("/w", path).ok()),
+            ["", "a", "a"].map(|it| Some(it.to_owned()))
+        );
+        assert!(["..", "/wide", "a/../../b"].iter().all(|path| below("/w", path).is_err()));
         for (bad, name) in [
             (("repository", "other/../app"), "repository"),
             (("fetch-depth", "-1"), "fetch-depth"),
             (("clean", "maybe"), "clean"),
             (("submodules", "deep"), "submodules"),
             (("sparse-checkout", "src\n--stdin"), "sparse-checkout"),
-            (("typo", "1"), "typo"),
         ] {
             let why = wanted(&[bad]).err().ok_or("it was taken")?;
             assert!(why.starts_with(name), "{why}");

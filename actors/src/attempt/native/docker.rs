@@ -7,7 +7,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use domain::ActionSource;
@@ -17,14 +17,17 @@ use rustix::fs::OFlags;
 use workflow::steps::{Args, Image, input_variable};
 
 use super::{DockerDone, Inputs, NativeContext, image_of};
+use crate::attempt::control::Directories;
 use crate::attempt::images::ImageSource;
 use crate::attempt::{Parts, toolkit};
 use crate::contexts::environment::WORKSPACE;
-use containers::{Beside, BesideSpec, ContainerId, Extras, Mount, Part, options};
+use containers::{Beside, BesideSpec, ContainerId, Extras, Mount, Part};
 use storage::logs::Stream;
 
 /// GitHub's path of the workspace in such steps.
-const GITHUB_WORKSPACE: &str = "/github/workspace";
+pub(in crate::attempt) const GITHUB_WORKSPACE: &str = "/github/workspace";
+/// GitHub's path of the home directory that all such steps of a job share.
+pub(in crate::attempt) const GITHUB_HOME: &str = "/github/home";
 /// GitHub's path of the files through which a step sets outputs and variables.
 const COMMANDS: &str = "/github/file_commands";
 
@@ -40,7 +43,7 @@ pub(super) async fn run(
         .executor
         .beside()
         .ok_or("this node runs jobs as plain processes, so it cannot run container steps")?;
-    let (entrypoint, command) = command(&entrypoint, args)?;
+    let (entrypoint, command) = command(&entrypoint, args);
     let files = ctx.directories.staging.join(format!("files-{}", ctx.order));
     let number = u16::try_from(ctx.order).map_err(|_| "the job has too many steps".to_owned())?;
     let part = Part::Step(number);
@@ -50,15 +53,17 @@ pub(super) async fn run(
     if is_there {
         ctx.lines.say("The node was restarted. Output of the step from its start, as far as the engine has kept it:").await;
     } else {
-        let made = files.clone();
-        let made = tokio::task::spawn_blocking(move || make_files(&made)).await;
+        let (made, home) = (files.clone(), home(&ctx.directories));
+        let made =
+            tokio::task::spawn_blocking(move || make_files(&made).and_then(|()| make_writable(&home))).await;
         made.map_err(|join| join.to_string())?.map_err(|e| format!("cannot make files for the step: {e}"))?;
     }
-    let mut mounts = vec![Mount::writable(files.clone(), COMMANDS)];
+    let mut mounts =
+        vec![Mount::writable(files.clone(), COMMANDS), Mount::writable(home(&ctx.directories), GITHUB_HOME)];
     let workspace = |place| Mount::writable(ctx.directories.workspace.clone(), place);
     mounts.extend([WORKSPACE, GITHUB_WORKSPACE].map(workspace));
     mounts.extend(ctx.directories.given());
-    mounts.extend(ctx.engine.clone());
+    mounts.extend(ctx.engine.iter().chain(&ctx.objects).cloned());
     let access = toolkit::access(ctx.directories.clone()).await;
     let access = access.map_err(|e| format!("cannot read the job's runtime token: {e}"))?;
     mounts.extend(access.is_some().then(|| toolkit::mount(&ctx.directories)));
@@ -93,7 +98,10 @@ pub(super) async fn run(
         permit: ctx.directories.permit.clone(),
         mounts,
         workdir: Some(WORKSPACE.to_owned()),
-        env: environment(&[defaults, ctx.env.clone()].concat(), with),
+        env: environment(
+            &[vec![("HOME".to_owned(), GITHUB_HOME.to_owned())], defaults, ctx.env.clone()].concat(),
+            with,
+        ),
         entrypoint,
         command,
         resources: ctx.resources,
@@ -143,14 +151,41 @@ async fn find(parts: &Parts, ctx: &NativeContext, part: &Part) -> Result<Option<
 /// Entrypoint and arguments.
 type Command = (Option<Vec<String>>, Option<Vec<String>>);
 
-fn command(entrypoint: &str, args: Args) -> Result<Command, String> {
+fn command(entrypoint: &str, args: Args) -> Command {
     let entrypoint = Some(entrypoint.trim()).filter(|program| !program.is_empty());
     let args = match args {
         Args::List(args) => Some(args),
         Args::Text(text) if text.trim().is_empty() => None,
-        Args::Text(text) => Some(options::split(text.trim()).map_err(|e| format!("args: {e}"))?),
+        Args::Text(text) => Some(split_arguments(&text)),
     };
-    Ok((entrypoint.map(|program| vec![program.to_owned()]), args))
+    (entrypoint.map(|program| vec![program.to_owned()]), args)
+}
+
+/// Splits `args` as .NET does for GitHub's runner. Only double quotes group words, and backslashes escape only before
+/// them.
+fn split_arguments(text: &str) -> Vec<String> {
+    let (mut words, mut word, mut is_quoted) = (Vec::new(), None::<String>, false);
+    let mut chars = text.trim().chars().peekable();
+    while let Some(next) = chars.next() {
+        if matches!(next, ' ' | '\t') && !is_quoted {
+            words.extend(word.take());
+            continue;
+        }
+        let word = word.get_or_insert_default();
+        match next {
+            '\\' => {
+                let count = 1 + std::iter::from_fn(|| chars.next_if_eq(&'\\')).count();
+                let escapes = chars.peek() == Some(&'"');
+                word.push_str(&"\\".repeat(if escapes { count / 2 } else { count }));
+                word.extend(chars.next_if(|_| escapes && count % 2 == 1));
+            }
+            '"' if is_quoted && chars.next_if_eq(&'"').is_some() => word.push('"'),
+            '"' => is_quoted = !is_quoted,
+            other => word.push(other),
+        }
+    }
+    words.extend(word);
+    words
 }
 
 /// Builds the image of an action from its Dockerfile. The output becomes part of the step's.
@@ -206,11 +241,21 @@ fn environment(of_step: &[(String, String)], with: &Inputs) -> Vec<(String, Stri
     env
 }
 
+/// Where [`GITHUB_HOME`] is on the node. The job's own container cannot replace it by a link there.
+pub(in crate::attempt) fn home(directories: &Directories) -> PathBuf {
+    directories.staging.join("home")
+}
+
+/// Makes sure that a directory exists, and that any user of the container can write to it. Blocking.
+fn make_writable(directory: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    fs::set_permissions(directory, Permissions::from_mode(0o777))
+}
+
 /// Creates empty files that any user of the container can write. Blocking.
 fn make_files(directory: &Path) -> io::Result<()> {
     trees::remove_tree(directory)?;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    fs::set_permissions(directory, Permissions::from_mode(0o777))?;
+    make_writable(directory)?;
     for (file, _) in FILES {
         let path = directory.join(file);
         File::create(&path)?;
@@ -290,14 +335,15 @@ mod tests {
     }
 
     #[test]
-    fn container_step_command_and_environment_come_from_the_step() -> Result<(), String> {
+    fn container_step_command_and_environment_come_from_the_step() {
         let words = |words: &[&str]| Some(words.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>());
         let text = |args: &str| Args::Text(args.to_owned());
-        let found = command("/bin/sh", text("-c \"echo 'a b'\" x"))?;
+        let found = command("/bin/sh", text("-c \"echo 'a b'\" x"));
         assert_eq!(found, (words(&["/bin/sh"]), words(&["-c", "echo 'a b'", "x"])));
-        assert_eq!(command("", text(" "))?, (None, None));
-        assert_eq!(command("", Args::List(Vec::new()))?, (None, Some(Vec::new())));
-        assert!(command("", text("'open")).is_err_and(|e| e.starts_with("args: ")));
+        assert_eq!(command("", text(" ")), (None, None));
+        assert_eq!(command("", Args::List(Vec::new())), (None, Some(Vec::new())));
+        let found = split_arguments(r#" it's v1\.2 "" a\"b \\"c d" "e""f" "open end"#);
+        assert_eq!(found, ["it's", r"v1\.2", "", "a\"b", r"\c d", "e\"f", "open end"]);
         let of_step =
             [("A", "0"), ("B", "2"), ("A", "1")].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let env = environment(&of_step, &with(&[("my input", "x")]));
@@ -306,7 +352,6 @@ mod tests {
         assert!(
             has("A", "1") && has("INPUT_MY_INPUT", "x") && has("GITHUB_ENV", "/github/file_commands/env")
         );
-        Ok(())
     }
 
     #[test]

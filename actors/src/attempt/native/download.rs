@@ -6,9 +6,10 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use domain::RunId;
 use futures::TryStreamExt;
-use storage::artifacts::catalog::Listed;
-use storage::artifacts::{Layout, Reader, named, write_file};
+use storage::artifacts::catalog::{self, Listed};
+use storage::artifacts::{Layout, NamePattern, Reader, named, write_file};
 use storage::blobs::blocking;
 use tar::{EntryType, Header};
 use tokio::runtime::Handle;
@@ -26,20 +27,18 @@ const IGNORED: [&str; 2] = ["digest-mismatch", "skip-decompress"];
 /// The init creates this file in the container, as the job's user.
 const SPOOL: &str = "/troupe/spool";
 
-pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone, String> {
-    let inputs = known(ctx, "actions/download-artifact", with, &INPUTS, &IGNORED).await?;
-    for other in ["repository", "run-id", "github-token"] {
-        if !inputs.get(other).is_empty() {
-            return Err(format!("{other}: only artifacts of the same run can be downloaded"));
-        }
-    }
+pub(super) async fn run(ctx: &NativeContext, version: u16, with: &Inputs) -> Result<NativeDone, String> {
+    let inputs = known(ctx, "actions/download-artifact", with, &INPUTS, &IGNORED).await;
     let merge = flag("merge-multiple", inputs.get("merge-multiple"))?;
     let (layout, inside) = layout_for(ctx, inputs.get("path")).await?;
     let to = layout.destination(inputs.get("path")).map_err(|e| e.to_string())?;
-    let all = of_run(ctx);
+    let all = match other_run(ctx, &inputs)? {
+        Some(run) => catalog::of_run(&ctx.parts.replica.state(), run, std::iter::empty()),
+        None => of_run(ctx),
+    };
     let chosen = choose(&all, &inputs)?;
-    let is_single =
-        chosen.len() == 1 && !(inputs.get("name").is_empty() && inputs.get("artifact-ids").is_empty());
+    let is_named = !inputs.get("name").is_empty() || !inputs.get("artifact-ids").is_empty();
+    let is_single = chosen.len() == 1 && (is_named || version >= 5);
     let (mut files, mut bytes) = (0, 0);
     for artifact in &chosen {
         let folder = if merge || is_single { to.clone() } else { to.join(&artifact.name) };
@@ -53,6 +52,35 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     Ok(NativeDone { outputs, ..NativeDone::default() })
 }
 
+/// The run that `run-id` names, unless it is this one. As on GitHub, that needs `github-token`. The token itself may
+/// be empty here.
+fn other_run(ctx: &NativeContext, inputs: &Known) -> Result<Option<RunId>, String> {
+    let is_own = |input, variable: &str| {
+        let own = ctx.env.iter().rfind(|(name, _)| name == variable);
+        inputs.get(input).is_empty()
+            || own.is_some_and(|(_, own)| own.eq_ignore_ascii_case(inputs.get(input)))
+    };
+    if !inputs.has("github-token") {
+        return Ok(None);
+    } else if !is_own("repository", "GITHUB_REPOSITORY") {
+        return Err("repository: only artifacts of the run's own repository can be downloaded".to_owned());
+    } else if is_own("run-id", "GITHUB_RUN_ID") {
+        return Ok(None);
+    } else if ctx.event.from_fork && ctx.event.cause.is_none() {
+        return Err("run-id: a run for a fork can download only its own artifacts".to_owned());
+    }
+    let (state, named) = (ctx.parts.replica.state(), inputs.get("run-id"));
+    // The event names a partial rerun by the id of its first run.
+    let is_cause =
+        |cause: &RunId| state.first_runs.get(cause).map_or(*cause, |first| first.id).to_string() == named;
+    let run = ctx.event.cause.filter(is_cause);
+    let run = run.or_else(|| named.parse().ok().filter(|_| !ctx.event.from_fork));
+    let repo = ctx.repo.as_ref().map(|(id, _)| *id);
+    let run = run.filter(|run| repo.is_some() && state.runs.get(run).is_some_and(|run| run.repo == repo));
+    run.map(Some)
+        .ok_or_else(|| format!("run-id: this repository has no run {named:?} that this one may read"))
+}
+
 fn choose<'a>(all: &'a BTreeMap<String, Listed>, inputs: &Known) -> Result<Vec<&'a Listed>, String> {
     let absent = |input: &str, wanted: &str, show: fn(&Listed) -> String| {
         let there = all.values().map(show).collect::<Vec<_>>().join(", ");
@@ -62,9 +90,10 @@ fn choose<'a>(all: &'a BTreeMap<String, Listed>, inputs: &Known) -> Result<Vec<&
         )
     };
     match (inputs.get("name"), inputs.get("artifact-ids")) {
+        ("", "") if inputs.get("pattern").is_empty() => Ok(all.values().collect()),
         ("", "") => {
-            let names = named::names(all.keys().map(String::as_str), inputs.get("pattern"));
-            Ok(names.map_err(|e| format!("pattern: {e}"))?.into_iter().map(|name| &all[name]).collect())
+            let pattern = NamePattern::new(inputs.get("pattern")).map_err(|e| format!("pattern: {e}"))?;
+            Ok(all.values().filter(|one| pattern.matches(&one.name)).collect())
         }
         (name, "") => {
             named::check_name(name).map_err(|e| format!("name: {e}"))?;

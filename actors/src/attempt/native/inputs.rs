@@ -10,46 +10,36 @@ impl Known {
     pub(super) fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.trim())
     }
+
+    /// Whether the step names the input, perhaps with an empty value.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(known, _)| known == name)
+    }
 }
 
-/// Returns the `known` inputs and reports the `ignored` ones in the log.
-///
-/// # Errors
-/// The action has no input with this name.
+/// Returns the `known` inputs. Reports the `ignored` ones in the log, and warns of all others.
 pub(super) async fn known(
     ctx: &NativeContext,
     action: &str,
     with: &Inputs,
     known: &[&str],
     ignored: &[&str],
-) -> Result<Known, String> {
-    let (found, told) = sort(action, with, known, ignored)?;
-    if !told.is_empty() {
-        ctx.lines.say(&format!("ignored inputs: {}", told.join(", "))).await;
-    }
-    Ok(found)
-}
-
-fn sort(
-    action: &str,
-    with: &Inputs,
-    known: &[&str],
-    ignored: &[&str],
-) -> Result<(Known, Vec<String>), String> {
+) -> Known {
     let (mut found, mut told) = (Vec::new(), Vec::new());
     for (name, value) in with {
         let small = name.to_ascii_lowercase();
         if known.contains(&small.as_str()) {
             found.push((small, value.clone()));
-        } else if ignored.contains(&small.as_str()) {
-            if !value.trim().is_empty() {
-                told.push(name.clone());
-            }
-        } else {
-            return Err(format!("{name}: {action} has no such input; it has {}", known.join(", ")));
+        } else if !ignored.contains(&small.as_str()) {
+            ctx.lines.warn(&format!("{name}: {action} has no such input; it has {}", known.join(", "))).await;
+        } else if !value.trim().is_empty() {
+            told.push(name.as_str());
         }
     }
-    Ok((Known(found), told))
+    if !told.is_empty() {
+        ctx.lines.say(&format!("ignored inputs: {}", told.join(", "))).await;
+    }
+    Known(found)
 }
 
 /// Parses `true` or `false`. An empty value is false.
@@ -66,16 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inputs_are_known_ignored_or_refused_by_name() -> Result<(), String> {
-        let with = |all: &[(&str, &str)]| -> Inputs {
-            all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
-        };
-        let given = with(&[("Path", " a\n"), ("retention-days", "3"), ("level", "")]);
-        let (known, told) = sort("x/y", &given, &["path", "name"], &["retention-days", "level"])?;
-        assert_eq!((known.get("path"), known.get("name")), ("a", ""));
-        assert_eq!(told, ["retention-days"]);
-        let refused = sort("x/y", &with(&[("typo", "1")]), &["path"], &[]).err().unwrap_or_default();
-        assert_eq!(refused, "typo: x/y has no such input; it has path");
+    fn flag_is_true_false_or_empty() -> Result<(), String> {
         assert_eq!((flag("a", "TRUE")?, flag("a", "")?), (true, false));
         assert!(flag("a", "yes").is_err());
         Ok(())

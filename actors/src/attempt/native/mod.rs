@@ -28,6 +28,7 @@ use containers::{Lease, Mount};
 use storage::logs::Stream;
 
 pub(super) use checkout::OBJECTS;
+pub(super) use docker::{GITHUB_HOME, GITHUB_WORKSPACE, home};
 
 /// Evaluated inputs of an action, by name.
 pub(super) type Inputs = BTreeMap<String, String>;
@@ -47,6 +48,8 @@ pub(super) struct NativeContext {
     pub(super) directories: Directories,
     /// The socket of the job's own Docker engine.
     pub(super) engine: Option<Mount>,
+    /// The git objects that checkouts share with the mirror.
+    pub(super) objects: Option<Mount>,
     /// Number of the order, unique in the attempt.
     pub(super) order: u32,
     /// The step's environment, including the variables that no step can change.
@@ -118,14 +121,18 @@ pub(super) struct DockerDone {
 }
 
 /// Runs an action. The error is a message for the person who pushed.
-pub(super) async fn run(ctx: &NativeContext, what: Native, with: &Inputs) -> Result<NativeDone, String> {
+pub(super) async fn run(
+    ctx: &NativeContext,
+    (what, version): (Native, u16),
+    with: &Inputs,
+) -> Result<NativeDone, String> {
     match what {
         Native::Checkout => checkout::run(ctx, with).await,
         Native::Cache => cache::run(ctx, with).await,
         Native::CacheRestore => cache::restore(ctx, with).await,
         Native::CacheSave => cache::save(ctx, with).await,
         Native::UploadArtifact => upload::run(ctx, with).await,
-        Native::DownloadArtifact => download::run(ctx, with).await,
+        Native::DownloadArtifact => download::run(ctx, version, with).await,
     }
 }
 

@@ -6,21 +6,22 @@ use std::sync::Arc;
 
 use domain::Artifact;
 use storage::artifacts::catalog::Listed;
-use storage::artifacts::{Contents, Stage, Take, View, named};
+use storage::artifacts::{Error, Selection, Stage, Take, View, named};
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::artifacts::{Upload, layout_for};
 use super::inputs::{flag, known};
 use super::{Inputs, NativeContext, NativeDone};
 
-const INPUTS: [&str; 6] =
-    ["name", "path", "if-no-files-found", "retention-days", "overwrite", "include-hidden-files"];
+const INPUTS: [&str; 7] =
+    ["name", "path", "if-no-files-found", "retention-days", "overwrite", "include-hidden-files", "archive"];
 /// Inputs without effect: each block is compressed if that makes it smaller.
 const IGNORED: [&str; 1] = ["compression-level"];
 
 pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone, String> {
-    let inputs = known(ctx, "actions/upload-artifact", with, &INPUTS, &IGNORED).await?;
-    let upload = Upload {
+    let inputs = known(ctx, "actions/upload-artifact", with, &INPUTS, &IGNORED).await;
+    let mut upload = Upload {
         parts: Arc::clone(&ctx.parts),
         attempt: ctx.attempt,
         fence: ctx.fence,
@@ -30,16 +31,35 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         retention_days: retention(ctx, inputs.get("retention-days")).await,
         earlier: ctx.uploaded.clone(),
     };
-    named::check_name(&upload.name).map_err(|e| e.to_string())?;
     let hidden = flag("include-hidden-files", inputs.get("include-hidden-files"))?;
     let (paths, if_none) = (inputs.get("path"), inputs.get("if-no-files-found"));
     if !matches!(if_none, "" | "warn" | "error" | "ignore") {
         return Err(format!("if-no-files-found: expected warn, error or ignore, found {if_none:?}"));
     }
+    let is_plain_file = !inputs.get("archive").is_empty() && !flag("archive", inputs.get("archive"))?;
+    let cancel = CancellationToken::new();
+    let _stop_with_the_step = cancel.clone().drop_guard();
+    let select = || selector(ctx, paths.to_owned(), (hidden, is_plain_file), cancel.clone());
+    if is_plain_file {
+        let select = select().await?;
+        let names =
+            spawn_blocking(move || select().map(|found| Vec::from_iter(found.paths().map(str::to_owned))));
+        // The artifact has the file's name.
+        match &names.await.map_err(|join| join.to_string())?.map_err(|e| e.to_string())?[..] {
+            [] => {}
+            [only] => upload.name.clone_from(only),
+            all => return Err(format!("archive: false needs a single file, but {} match", all.len())),
+        }
+    }
+    named::check_name(&upload.name).map_err(|e| e.to_string())?;
     if upload.added().is_some() {
         return done(ctx, &upload, Vec::new()).await;
     }
-    if let Some(contents) = store(ctx, &upload, paths.to_owned(), hidden).await? {
+    let (warnings, contents) = upload.store(select().await?).await.map_err(|e| e.to_string())?;
+    for warning in warnings {
+        ctx.lines.warn(&warning).await;
+    }
+    if let Some(contents) = contents {
         return done(ctx, &upload, upload.add(contents).await.map_err(|e| e.to_string())?).await;
     }
     let why = format!("no files were found with the provided path: {}", paths.replace('\n', ", "));
@@ -61,18 +81,17 @@ async fn retention(ctx: &NativeContext, days: &str) -> Option<u32> {
     parsed.filter(|days| *days > 0)
 }
 
-async fn store(
+/// Returns the blocking work that selects the files.
+async fn selector(
     ctx: &NativeContext,
-    upload: &Upload,
     paths: String,
-    hidden: bool,
-) -> Result<Option<Contents>, String> {
+    (hidden, is_plain_file): (bool, bool),
+    cancel: CancellationToken,
+) -> Result<impl FnOnce() -> Result<Selection, Error> + Send + use<>, String> {
     let (layout, inside) = layout_for(ctx, &paths).await?;
     let (limits, blobs) = (ctx.parts.artifact_limits(), ctx.parts.blobs.clone());
     let (directory, writing) = (ctx.directories.staging.join("artifact"), ctx.writing.clone());
-    let cancel = CancellationToken::new();
-    let _stop_with_the_step = cancel.clone().drop_guard();
-    let select = move || {
+    Ok(move || {
         let stage = inside.map(|inside| {
             let take: Take = Box::new(move |path| {
                 // The next step must wait until the stage is removed.
@@ -81,13 +100,9 @@ async fn store(
             });
             Stage::new(directory, take, limits, blobs)
         });
-        named::select(View::open(layout, stage.transpose()?)?, &paths, hidden, limits)
-    };
-    let (warnings, contents) = upload.store(select).await.map_err(|e| e.to_string())?;
-    for warning in warnings {
-        ctx.lines.warn(&warning).await;
-    }
-    Ok(contents)
+        let selection = named::select(View::open(layout, stage.transpose()?)?, &paths, hidden, limits)?;
+        Ok(if is_plain_file { selection.without_directories() } else { selection })
+    })
 }
 
 struct Cancellable {

@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use pages::text::count;
 use regex::{Regex, RegexBuilder};
 use storage::logs::Line;
+use workflow::steps::commands::may_be_command;
 
 use super::Log;
 use super::read::{Collector, shown};
@@ -41,7 +42,7 @@ impl Collector for Search {
         self.last = line.start.number;
         let has_controls = line.bytes.iter().fold(false, |has, byte| has | (*byte < b' ' && *byte != b'\t'));
         let text: Cow<'_, str> = match str::from_utf8(line.bytes) {
-            Ok(text) if !has_controls && !text.trim_start().starts_with("::") => text.into(),
+            Ok(text) if !has_controls && !may_be_command(line.bytes) => text.into(),
             _ => pages::log::plain(&shown(line).bytes).into(),
         };
         if let Some(found) = self.pattern.find(&text) {
