@@ -72,11 +72,11 @@ impl Machine {
     async fn run_first_job(&self) {
         let forge = GitServer::start(WORKFLOW).unwrap();
         forge.commit("file", "what was pushed").unwrap();
-        let token = until("the admin token", || {
-            let token = fs::read_to_string(self.path("var/lib/troupe/admin-token")).ok()?;
-            (!token.is_empty()).then(|| token.trim().to_owned())
-        })
-        .await;
+        // The token's file is there a moment before the token is valid.
+        let log = || fs::read_to_string(self.path("log")).ok();
+        until("the node names its admin token", || log()?.contains("its admin token is in").then_some(()))
+            .await;
+        let token = fs::read_to_string(self.path("var/lib/troupe/admin-token")).unwrap().trim().to_owned();
         let troupe = |args: &[&str]| {
             let mut command = Command::new(binary());
             command.args(args).env("TROUPE_ADDR", format!("{}:7070", self.ip)).env("TROUPE_TOKEN", &token);
