@@ -257,15 +257,15 @@ async fn fork_run_gets_no_volumes_of_the_repository() {
 #[tokio::test]
 async fn container_step_uses_the_job_workspace() {
     let pair = Pair::new(Kind::Containers, 66);
-    let script = "-c 'pwd; cat made; echo there > /github/workspace/back; echo $INPUT_X; echo n=5 >> $GITHUB_OUTPUT; \
-                  echo V=6 >> $GITHUB_ENV; test -s $GITHUB_EVENT_PATH && echo event; ls /troupe'";
+    let script = "-c \"pwd; cat made; echo there > /github/workspace/back; echo $INPUT_X; echo n=5 >> $GITHUB_OUTPUT; \
+                  echo V=6 >> $GITHUB_ENV; test -s $GITHUB_EVENT_PATH && echo event; ls /troupe\"";
     let mut one = docker(&[("entrypoint", "sh"), ("args", script), ("x", "in")]);
     one.id = "one".to_owned();
     let steps = vec![
         run("echo here > made"),
         one,
         run("cat back; echo ${{ steps.one.outputs.n }}$V"),
-        docker(&[("args", "sh -c 'echo bad; exit 7'")]),
+        docker(&[("args", "sh -c \"echo bad; exit 7\"")]),
     ];
     let (finished, log) = pair.alone(push(MAIN), 0, with_expressions(steps)).await;
     assert_eq!(finished.outcome, Outcome::Failed, "{} {log}", finished.reason);
@@ -287,7 +287,8 @@ async fn links_planted_by_a_job_do_not_mount_host_files_into_step_containers() {
         "set +e; for f in temp event.json permit; do mv /troupe/$f /troupe/old-$f; ln -s {0} /troupe/$f; done; ls -l /troupe; true",
         machine.path().display()
     );
-    let look = "-c 'cat /troupe/temp/secret; ls /troupe/event.json/; touch /troupe/temp/there; echo looked'";
+    let look =
+        "-c \"cat /troupe/temp/secret; ls /troupe/event.json/; touch /troupe/temp/there; echo looked\"";
     let steps = vec![run(&plant), docker(&[("entrypoint", "sh"), ("args", look)]), run("ls /troupe/temp")];
     let (finished, log) = pair.alone(push(MAIN), 0, with_expressions(steps)).await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{} {log}", finished.reason);
@@ -301,7 +302,7 @@ async fn links_planted_by_a_job_do_not_mount_host_files_into_step_containers() {
 #[tokio::test]
 async fn ci_defaults_to_true_in_every_kind_of_step() {
     let pair = Pair::new(Kind::Containers, 73);
-    let shown = || vec![run("echo run $CI"), docker(&[("args", "sh -c 'echo docker $CI'")])];
+    let shown = || vec![run("echo run $CI"), docker(&[("args", "sh -c \"echo docker $CI\"")])];
     let (_, log) = pair.alone(push(MAIN), 0, with_expressions(shown())).await;
     assert_eq!(log, "run true\ndocker true\n");
     let env = vec![("CI".to_owned(), "false".to_owned())];
@@ -312,7 +313,7 @@ async fn ci_defaults_to_true_in_every_kind_of_step() {
 #[tokio::test]
 async fn container_step_ends_when_its_job_is_cancelled() {
     let pair = Pair::new(Kind::Containers, 67);
-    let steps = vec![docker(&[("args", "sh -c 'echo runs > up; sleep 600'")])];
+    let steps = vec![docker(&[("args", "sh -c \"echo runs > up; sleep 600\"")])];
     let given = pair.place(pair.submit(push(MAIN), &[with_expressions(steps)]), 0, 0);
     let up = pair.nodes[0].logs.attempt_dir(given.attempt).join("workspace/up");
     let mut running = pair.begin(given, false);

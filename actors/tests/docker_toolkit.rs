@@ -31,7 +31,7 @@ async fn restarted(number: u64, steps: Vec<StepSpec>, meanwhile: impl FnOnce(&Ri
 }
 
 fn container_step(script: &str) -> StepSpec {
-    let with = vec![("args".to_owned(), format!("sh -c '{script}'"))];
+    let with = vec![("args".to_owned(), format!("sh -c \"{}\"", script.replace('"', "\\\"")))];
     step(Action::Docker { image: "troupe/busybox:local".to_owned(), with })
 }
 

@@ -24,7 +24,7 @@ fn succeeds(steps: &str, files: &[(&str, &str)]) -> (Vec<String>, String) {
             text("message")
         )
     };
-    (run["annotations"].as_array().unwrap().iter().map(shown).collect(), done.stderr)
+    (run["annotations"].as_array().into_iter().flatten().map(shown).collect(), done.stderr)
 }
 
 #[test]

@@ -377,7 +377,7 @@ impl World {
             node: "/r/node".to_owned(),
             contexts: self.contexts.iter().map(|(name, value)| (name.to_owned(), value.clone())).collect(),
             facts: Vec::new(),
-            secrets: vec!["true".to_owned()],
+            secrets: ["true".to_owned()].into(),
         });
         drop(course.container(&spec.container));
         loop {

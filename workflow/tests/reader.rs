@@ -198,7 +198,7 @@ fn events_are_read_as_documented() {
         ("[push, pul_request]", "1:12: Unexpected value 'pul_request'. Did you mean \"pull_request\"?"),
         ("{push: {kinds: opened}}", "1:13: Unexpected value 'kinds'"),
         ("{pull_request: {types: [open]}}", "1:29: Unexpected value 'open'"),
-        ("{fork: {types: x}}", "1:12: A mapping was not expected"),
+        ("{fork: {kinds: x}}", "1:12: A mapping was not expected"),
         ("{schedule: [{cron: '* * * *'}]}", "1:24: Invalid cron expression."),
         ("{workflow_call: {inputs: {a: {default: x}}}}", "1:34: Required property is missing: type"),
         ("{workflow_dispatch: {inputs: {a: {type: choice}}}}", "1:38: Missing 'options' for choice input"),

@@ -578,3 +578,13 @@ fn post_condition_and_defaults_of_an_action_see_what_they_do_on_github() {
         "{env:?}"
     );
 }
+
+#[test]
+fn script_that_is_about_secrets_is_not_evaluated_for_its_name() {
+    let scripts =
+        ["echo ${{ matrix.os }}", "echo ::add-mask::${{ matrix.os }}", "a ${{ secrets.TOKEN == 1 }}"];
+    let steps = scripts.map(|script| StepSpec { name: workflow::title_of(script), ..run(script) });
+    let (_, told) = course(spec(steps.into())).end(|_| None);
+    let named = Vec::from_iter(told.notes.iter().filter(|note| matches!(note, Note::Named { .. })));
+    assert_eq!(named, [&Note::Named { step: 0, name: "Run echo linux".to_owned() }]);
+}

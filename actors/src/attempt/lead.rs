@@ -27,6 +27,8 @@ const UNTOUCHED: StepResult = StepResult {
 };
 /// Maximum length of the reason for a job's end, in characters, because the job can influence it.
 const MAX_REASON: usize = 1000;
+/// In characters. Longer computed names of steps are cut.
+const MAX_NAME: usize = 100;
 /// Maximum total size of summaries, in bytes.
 const MAX_SUMMARIES: usize = 4 * 1024 * 1024;
 
@@ -281,7 +283,7 @@ impl Lead {
             Note::Said { .. } => {}
             Note::Named { step, name } => {
                 if let Some(result) = self.told.steps.get_mut(usize::from(*step)) {
-                    result.name.clone_from(name);
+                    result.name = name.lines().next().unwrap_or_default().chars().take(MAX_NAME).collect();
                 }
             }
             Note::Started { step } => {

@@ -76,7 +76,7 @@ impl Conversation {
         let ((ending, status), errors) = tokio::join!(talk, beginning(errors));
         let (crash, error) = match ending {
             Ok(Ok(ending)) => return ending,
-            Ok(Err(error)) => (crash(status.as_ref().ok(), &errors), error),
+            Ok(Err(error)) => (crash(status.as_ref().ok().filter(|_| has_ended(&error)), &errors), error),
             Err(elapsed) => (Crash::Time, elapsed.into()),
         };
         let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
@@ -137,6 +137,11 @@ async fn beginning(mut errors: impl AsyncRead + Unpin) -> String {
     drop((&mut errors).take(MAX_ERRORS).read_to_end(&mut kept).await);
     drop(tokio::io::copy(&mut errors, &mut tokio::io::sink()).await);
     String::from_utf8_lossy(&kept).trim().to_owned()
+}
+
+/// After other errors the child still ran, so its status only shows that the node has killed it.
+fn has_ended(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe)
 }
 
 /// Rust's runtime aborts for both memory and stack. Only its message tells them apart.

@@ -92,7 +92,7 @@ fn no_run(name: &str, why: &str, json: bool) -> Result<u8, Failure> {
 }
 
 /// A skipped job that this one or its group needs, also indirectly, if that skips this one too.
-fn skipped_with<'a>(jobs: &'a [NewJob], index: usize) -> Option<&'a NewJob> {
+fn skipped_with(jobs: &[NewJob], index: usize) -> Option<&NewJob> {
     let needs = Vec::from_iter(
         jobs.iter().map(|job| Vec::from_iter(job.needs.iter().map(|need| usize::from(*need)))),
     );

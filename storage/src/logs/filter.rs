@@ -6,13 +6,13 @@
 
 use std::collections::VecDeque;
 
-use domain::{Annotation, Level, Release, Timestamp};
+use domain::{Annotation, Release, Timestamp};
 use workflow::steps::commands::{self, Command};
 
 use super::Listening;
 use super::frame::Stream;
 use super::mask::{self, Mask, State};
-use super::problems::Problems;
+use super::problems::{Problems, warning};
 use super::scan::{Cover, Line, Scan, shown};
 
 /// Maximum length of a command, in bytes.
@@ -21,6 +21,8 @@ const MAX_LINE: usize = 64 * 1024;
 const MAX_HELD: usize = 512 * 1024;
 /// The start of a secret is then masked if it has at least this many bytes. A shorter one reveals nothing.
 const MIN_BEGINNING: u64 = 4;
+/// No part of an annotation is cut to fewer bytes.
+const MIN_CUT: usize = 255;
 /// Maximum number of masks that a job may add, because each one rebuilds the automaton.
 const MAX_ADDED: usize = 500;
 /// Maximum number of annotations per level and order. No more are stored for a step.
@@ -66,11 +68,6 @@ fn index(stream: Stream) -> usize {
     usize::from(stream == Stream::Stderr)
 }
 
-fn warning(message: String) -> Annotation {
-    let (title, file) = (String::new(), String::new());
-    Annotation { level: Level::Warning, message, title, file, line: 0, column: 0, step: 0 }
-}
-
 impl Filter {
     pub(super) fn new(Listening { secrets, debug, directories, release }: &Listening) -> Self {
         let (mask, left_out) = Mask::of(secrets);
@@ -113,7 +110,7 @@ impl Filter {
         self.held.is_empty()
     }
 
-    /// Masks secrets in a text of the node.
+    /// Masks secrets in a text of the node. A long one may have been cut in the middle of a secret.
     pub(super) fn words(&self, words: &str) -> String {
         let (mut scan, mut state) = (Scan::default(), State::default());
         for (at, byte) in words.bytes().enumerate() {
@@ -121,6 +118,10 @@ impl Filter {
             if found > 0 {
                 scan.cover(Cover { from: to - found, to, gone: false });
             }
+        }
+        let (held, end) = (self.mask.held(state) as u64, words.len() as u64);
+        if words.len() >= MIN_CUT && held >= MIN_BEGINNING {
+            scan.cover(Cover { from: end - held, to: end, gone: false });
         }
         String::from_utf8_lossy(&shown(0, words.as_bytes(), &mut scan.covers)).into_owned()
     }
@@ -265,14 +266,14 @@ impl Filter {
             Command::AddMatcher(file) => self
                 .problems
                 .add(&file)
-                .map_err(|why| format!("cannot use the problem matchers in {file:.200}: {why:.500}")),
+                .map_err(|why| format!("cannot use the problem matchers in {file}: {why}")),
             Command::RemoveMatcher { owner, file } => self
                 .problems
                 .remove(&owner, &file)
-                .map_err(|why| format!("cannot remove problem matchers: {why:.500}")),
+                .map_err(|why| format!("cannot remove problem matchers: {why}")),
             other => return Some(other),
         };
-        changed.map_or_else(|why| self.annotate(warning(why)), Some)
+        changed.map_or_else(|why| self.annotate(warning(format!("{:.1000}", self.words(&why)))), Some)
     }
 
     /// None if the order has enough annotations of this level.
@@ -406,6 +407,15 @@ mod tests {
             out[index(piece.stream)].extend_from_slice(&piece.bytes);
         }
         (out, groups, heard.into_iter().map(|(_, command)| command).collect())
+    }
+
+    #[test]
+    fn long_text_that_ends_in_the_middle_of_a_secret_is_masked() {
+        let (filter, long) = (secret(&["hunter2"]), "x".repeat(MIN_CUT));
+        assert_eq!(
+            (filter.words(&format!("{long}hunte")), filter.words("hunt")),
+            (long + "***", "hunt".to_owned())
+        );
     }
 
     fn secret(words: &[&str]) -> Filter {

@@ -5,8 +5,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-use domain::Annotation;
+use domain::{Annotation, Level};
 use rustix::fs::OFlags;
 use workflow::steps::commands::Command;
 use workflow::steps::matchers::Matchers;
@@ -16,6 +17,10 @@ use crate::artifacts::Shared;
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 /// Only this much of a line is matched.
 const MAX_LINE: usize = 8 * 1024;
+/// For commands that add or remove matchers. Each compiles a file, and the journal stores it.
+const MAX_CHANGES: usize = 200;
+/// For all compiling and matching of a job. Usual matchers take a second for a million lines.
+const MAX_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct Problems {
@@ -24,6 +29,13 @@ pub(super) struct Problems {
     /// By stream.
     matchers: [Matchers; 2],
     lines: [Vec<u8>; 2],
+    changes: usize,
+    spent: Duration,
+}
+
+pub(super) fn warning(message: String) -> Annotation {
+    let (title, file) = (String::new(), String::new());
+    Annotation { level: Level::Warning, message, title, file, line: 0, column: 0, step: 0 }
 }
 
 impl Problems {
@@ -33,20 +45,40 @@ impl Problems {
 
     /// Obeys `add-matcher`. Returns the command that does the same without the file, or why it cannot be used.
     pub(super) fn add(&mut self, file: &str) -> Result<Command, String> {
-        let json = self.read(file)?;
-        self.change(&json, &[])?;
-        Ok(Command::Matchers { add: json, remove: Vec::new() })
+        self.within_budget(|problems| {
+            let json = problems.read(file)?;
+            problems.change(&json, &[])?;
+            Ok(Command::Matchers { add: json, remove: Vec::new() })
+        })
     }
 
     /// The same for `remove-matcher`.
     pub(super) fn remove(&mut self, owner: &str, file: &str) -> Result<Command, String> {
-        let remove = match (owner, file) {
-            (_, "") if !owner.is_empty() => vec![owner.to_owned()],
-            ("", _) if !file.is_empty() => Matchers::parse(&self.read(file)?)?.owners(),
-            _ => return Err("expected either an owner or a file".to_owned()),
-        };
-        self.change("", &remove)?;
-        Ok(Command::Matchers { add: String::new(), remove })
+        self.within_budget(|problems| {
+            let remove = match (owner, file) {
+                (_, "") if !owner.is_empty() => vec![owner.to_owned()],
+                ("", _) if !file.is_empty() => Matchers::parse(&problems.read(file)?)?.owners(),
+                _ => return Err("expected either an owner or a file".to_owned()),
+            };
+            problems.change("", &remove)?;
+            Ok(Command::Matchers { add: String::new(), remove })
+        })
+    }
+
+    fn within_budget(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> Result<Command, String>,
+    ) -> Result<Command, String> {
+        self.changes += 1;
+        if self.changes > MAX_CHANGES || self.spent > MAX_TIME {
+            return Err(format!(
+                "a job can change them {MAX_CHANGES} times, and they may take {MAX_TIME:?} in all"
+            ));
+        }
+        let began = Instant::now();
+        let changed = change(self);
+        self.spent += began.elapsed();
+        changed
     }
 
     /// See [`Command::Matchers`].
@@ -73,10 +105,15 @@ impl Problems {
 
     pub(super) fn end_line(&mut self, stream: usize) -> Option<Annotation> {
         if self.matchers[stream].is_empty() {
+            self.skip_line(stream);
             return None;
+        } else if self.spent > MAX_TIME {
+            self.matchers = Default::default();
+            return Some(warning(format!("the problem matchers are removed: they have taken {MAX_TIME:?}")));
         }
-        let line = &self.lines[stream];
+        let (line, began) = (&self.lines[stream], Instant::now());
         let found = self.matchers[stream].read(line.strip_suffix(b"\r").unwrap_or(line));
+        self.spent += began.elapsed();
         self.skip_line(stream);
         found.map(|found| Annotation { file: self.in_workspace(&found.file).unwrap_or_default(), ..found })
     }
@@ -120,4 +157,25 @@ impl Problems {
 
 fn open(directory: &Shared, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
     trees::open_beneath(trees::open_root(&directory.on_node)?.as_fd(), path, flags)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_and_time_are_limited() -> Result<(), String> {
+        let mut problems = Problems::default();
+        assert_eq!((0..1000).filter(|_| problems.remove("owner", "").is_ok()).count(), MAX_CHANGES);
+        problems
+            .change(r#"{"problemMatcher":[{"owner":"o","pattern":[{"regexp":".+","message":0}]}]}"#, &[])?;
+        let mut level_after = |spent| {
+            problems.spent = spent;
+            problems.push(0, b"line");
+            problems.end_line(0).map(|found| found.level)
+        };
+        let levels = [Duration::ZERO, 2 * MAX_TIME, 2 * MAX_TIME].map(&mut level_after);
+        assert_eq!(levels, [Some(Level::Error), Some(Level::Warning), None]);
+        Ok(())
+    }
 }

@@ -21,8 +21,6 @@ use crate::graph;
 
 /// The same as GitHub's.
 const MAX_NESTING: usize = 10;
-/// In characters. Longer computed names are cut.
-const MAX_NAME: usize = 100;
 
 /// The order that is being carried out.
 #[derive(Debug, Clone)]
@@ -331,11 +329,9 @@ impl Course {
         let own = e.variables("env", &step.env)?;
         let env = [around, own.clone()].concat();
         e.contexts = self.contexts(&env);
-        if self.levels.len() == 1 && step.name.contains("${{") {
+        if self.levels.len() == 1 && step.name.contains("${{") && !is_about_secrets(step) {
             // If a name cannot be evaluated or would show a secret, keep it as written.
             let name = e.text("name", &step.name).ok().filter(|name| !self.holds_secret(name));
-            let name =
-                name.map(|name| name.lines().next().unwrap_or_default().chars().take(MAX_NAME).collect());
             self.notes.extend(name.map(|name| Note::Named { step: self.index(), name }));
         }
         let status = self.levels[self.levels.len() - 1].status(self.stopped.is_some());
@@ -550,6 +546,14 @@ impl Course {
     pub(super) fn say(&mut self, step: u16, words: &str) {
         self.notes.push(Note::Said { step, words: words.to_owned() });
     }
+}
+
+/// Whether a step is named after a line of its script that may have a value which is not masked yet, or is a part of a
+/// secret.
+fn is_about_secrets(step: &StepSpec) -> bool {
+    let name = step.name.to_ascii_lowercase();
+    matches!(&step.action, Action::Run { script, .. } if step.name == crate::title_of(script))
+        && (name.contains("add-mask") || name.contains("secrets"))
 }
 
 fn describe(index: u16, exit_code: Option<i32>, signal: Option<i32>, outcome: Outcome) -> String {

@@ -14,7 +14,7 @@ pub enum Note {
         /// Index of the step.
         step: u16,
     },
-    /// The step's display name was an expression and has been evaluated.
+    /// The step's display name was an expression and has been evaluated. It is whole, so that secrets can be found in it.
     Named { step: u16, name: String },
     /// A line for the step's log.
     Said {

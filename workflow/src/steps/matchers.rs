@@ -302,6 +302,7 @@ mod tests {
             (json!([{ "regexp": "a", "message": 0, "loop": true }]), "only the last of several"),
             (json!([{ "regexp": "(?!a)b", "message": 0 }]), "look-around"),
             (json!([{ "regexp": "(a{1000}){1000}", "message": 0 }]), "size limit"),
+            (json!([{ "regexp": "()".repeat(33), "message": 0 }]), "32 groups"),
             (json!("a"), "expected a sequence"),
         ] {
             let error = parse(json!([{ "owner": "o", "pattern": patterns }])).err().unwrap_or_default();

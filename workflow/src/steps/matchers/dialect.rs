@@ -6,11 +6,16 @@ use regex::bytes::{Regex, RegexBuilder};
 
 /// For the program of one pattern, and again for its cache.
 const MAX_BYTES: usize = 256 * 1024;
+/// A search takes memory for each group in each state.
+const MAX_GROUPS: usize = 32;
 
 pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
     let mut builder = RegexBuilder::new(&translated(pattern));
     // `\w`, `\d` and `\s` are ASCII in that mode.
     let built = builder.unicode(false).size_limit(MAX_BYTES).dfa_size_limit(MAX_BYTES).build();
+    if built.as_ref().is_ok_and(|regex| regex.captures_len() > MAX_GROUPS + 1) {
+        return Err(format!("a pattern has more than {MAX_GROUPS} groups"));
+    }
     // The lines before the last only quote the pattern.
     built.map_err(|error| {
         error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
