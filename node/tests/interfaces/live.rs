@@ -83,6 +83,9 @@ impl Live {
         live.token = live.until("the admin token", token).await.trim().to_owned();
         let ready = async |live: &Self| live.get("/v1/nodes").await?["items"][0].is_object().then_some(());
         live.until("a node to run jobs", ready).await;
+        // A new cluster works as release 0.1 for a moment, and would store artifacts without their modes.
+        let agreed = async |live: &Self| (live.get("/v1/cluster").await?["release"] != "0.1").then_some(());
+        live.until("the cluster to agree on its release", agreed).await;
         live
     }
 
