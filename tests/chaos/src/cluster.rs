@@ -51,6 +51,8 @@ pub struct Plan {
     pub docker: Docker,
     /// More lines for every node's configuration.
     pub more: String,
+    /// Whether `more` names a bucket.
+    pub has_bucket: bool,
     /// More environment variables for every node.
     pub environment: Vec<(&'static str, OsString)>,
 }
@@ -74,6 +76,7 @@ impl Plan {
             small_disks: None,
             docker: Docker::default(),
             more: String::new(),
+            has_bucket: false,
             environment: Vec::new(),
         }
     }
@@ -99,7 +102,7 @@ impl Plan {
             Vec::from_iter(server.options.iter().map(|(key, value)| format!("{key} = '{value}'"))).join(", ");
         self.more +=
             &format!("storage = {{ bucket = '{}', bucket_options = {{ {options} }} }}\n", server.url);
-        self
+        Self { has_bucket: true, ..self }
     }
 
     fn config(&self, network: Network, dir: &Path, number: usize) -> String {
@@ -175,6 +178,13 @@ impl Cluster {
         cluster.settled().await;
         if plan.binary.is_none() {
             cluster.agreed().await;
+        }
+        // Nodes use a bucket once the cluster knows that all have the same one.
+        for node in cluster.nodes.iter().filter(|_| plan.has_bucket) {
+            until(format!("{} uses the bucket", node.name), async || {
+                (node.try_get("/v1/storage").await?["bucket"] == true).then_some(())
+            })
+            .await;
         }
         cluster
     }
