@@ -36,6 +36,9 @@ impl Members {
         if due.is_empty() || !self.write(AdoptSettings { nodes }.into()).await {
             return;
         }
+        if state.settings.is_empty() {
+            tracing::info!(settings = due.len(), "the voters have agreed on their settings");
+        }
         for (setting, value) in &due {
             if let Some(before) = state.settings.get(setting) {
                 tracing::info!(%setting, %before, %value, "all voters have a new value for a setting; the cluster uses it");

@@ -17,6 +17,11 @@ use serde_json::{Value, json};
 async fn start(plan: Plan) -> (Cluster, Prometheus) {
     let cluster = Cluster::start_with(&plan).await;
     let prometheus = Prometheus::start(&cluster);
+    // A setting that is changed before that has no value for the cluster to keep.
+    until("the voters agree", async || {
+        cluster.nodes.iter().any(|node| node.log_tail().contains("agreed on their settings")).then_some(())
+    })
+    .await;
     is_well(&cluster.nodes[0]).await;
     (cluster, prometheus)
 }

@@ -13,7 +13,7 @@ const MAX_BYTES: usize = 16 * MAX_WORKFLOWS_BYTES;
 /// A delivery counts as at least this. So they take at most half of Tokio's 512 blocking threads.
 const MIN_BYTES: usize = MAX_BYTES / 256;
 /// One repository must not take all the room.
-const MAX_PER_REPOSITORY: usize = 4;
+const MAX_PER_REPOSITORY: usize = 12;
 
 #[derive(Debug)]
 pub(super) struct Room {
@@ -72,7 +72,7 @@ mod tests {
         let first: Vec<_> = (0..100).map_while(|_| reserve(0)).collect();
         assert_eq!(first.len(), MAX_PER_REPOSITORY);
         let others: Vec<_> = (1..1000).map_while(|repo| Some(reserve(repo)?.reduced_to(1))).collect();
-        assert!((100..256).contains(&others.len()), "{}", others.len());
+        assert!((40..256).contains(&others.len()), "{}", others.len());
         drop(first);
         assert!(reserve(0).is_some());
     }
