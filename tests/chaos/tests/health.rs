@@ -61,9 +61,13 @@ async fn restart_with(cluster: &mut Cluster, number: usize, settings: &[(&'stati
 async fn takes_no_work(cluster: &Cluster, number: usize, why: &str) {
     let (node, other) = (&cluster.nodes[number], cluster.others(number).0);
     health_names(&cluster.nodes[other], &format!("{} takes no work: {why}", node.name)).await;
-    let ready = node.request(Method::GET, "/readyz").send().await.unwrap();
-    assert_eq!(ready.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert!(ready.text().await.unwrap().contains(why));
+    // If it has led, it hands over first, and gives another reason until it knows the new leader.
+    until("/readyz says why", async || {
+        let ready = node.request(Method::GET, "/readyz").send().await.unwrap();
+        assert_eq!(ready.status(), StatusCode::SERVICE_UNAVAILABLE);
+        ready.text().await.unwrap().contains(why).then_some(())
+    })
+    .await;
     let nodes = cluster.nodes[other].cli(&["nodes"]);
     assert!(nodes.out.contains(" unfit ") && nodes.err.contains(why), "{nodes:?}");
     let only_there = json!({ "script": "true", "labels": [node.name] });
