@@ -1,7 +1,9 @@
 //! Creates what a deterministic expansion cannot: run ids from this node's clock, and specifications in the
 //! cluster's encoding.
 
-use domain::{Action, Release, RunId, StepSpec};
+use std::sync::{Mutex, PoisonError};
+
+use domain::{Action, LateAction, Release, RunId, StepSpec};
 use workflow::Spec;
 
 use crate::clock;
@@ -14,7 +16,16 @@ pub struct Mint {
 
 impl workflow::Mint for Mint {
     fn run_id(&mut self) -> RunId {
-        RunId::from_parts(clock::now(), rand::random())
+        // The runs of one delivery are made within a millisecond, and their numeric forms must differ.
+        static LAST: Mutex<RunId> = Mutex::new(RunId(0));
+        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        *last = RunId::from_parts(clock::now(), rand::random()).after(*last);
+        *last
+    }
+
+    fn github_run_id(&self, id: RunId) -> String {
+        let number = id.numeric().filter(|_| self.release >= Release::THIRD);
+        number.map_or_else(|| id.to_string(), |number| number.to_string())
     }
 
     fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, String> {
@@ -26,7 +37,7 @@ impl workflow::Mint for Mint {
             }
             Spec::Job(spec) if self.release < Release::THIRD => {
                 let mut spec = spec.clone();
-                forget_versions(&mut spec.steps);
+                for_earlier_release(&mut spec.steps)?;
                 codec::encode(&spec)
             }
             Spec::Job(spec) => codec::encode(spec),
@@ -37,20 +48,30 @@ impl workflow::Mint for Mint {
     }
 }
 
-fn forget_versions(steps: &mut [StepSpec]) {
+/// Takes out what came with the third release, or says what cannot do without it.
+fn for_earlier_release(steps: &mut [StepSpec]) -> Result<(), String> {
+    let needed = Release::THIRD;
     for step in steps {
+        if let Some(LateAction::InWorkspace { path, digest: None, .. }) = step.late.take().as_deref() {
+            let why = format!("reading it from the workspace needs release {needed} on every node");
+            return Err(format!("there is no action.yml in {path:?} at this commit, and {why}"));
+        }
+        if *step.background || matches!(step.action, Action::Wait { .. }) {
+            return Err(format!("background and parallel steps need release {needed} on every node"));
+        }
         match &mut step.action {
             Action::Native { version, .. } => **version = 0,
-            Action::Composite { steps, .. } => forget_versions(steps),
-            Action::Run { .. } | Action::Docker { .. } | Action::Program(_) => {}
+            Action::Composite { steps, .. } => for_earlier_release(steps)?,
+            Action::Run { .. } | Action::Docker { .. } | Action::Program(_) | Action::Wait { .. } => {}
         }
     }
+    Ok(())
 }
 
 fn brings_programs(steps: &[StepSpec]) -> bool {
     steps.iter().any(|step| match &step.action {
         Action::Program(_) => true,
         Action::Composite { steps, source, .. } => source.is_some() || brings_programs(steps),
-        Action::Run { .. } | Action::Native { .. } | Action::Docker { .. } => false,
+        Action::Run { .. } | Action::Native { .. } | Action::Docker { .. } | Action::Wait { .. } => false,
     })
 }

@@ -11,6 +11,8 @@ use runtimes::Runtimes;
 use sources::{ActionRepository, CloneUrl, Mirrors, is_commit_id};
 use workflow::Remote;
 
+use crate::isolation::Isolation;
+
 /// What the configuration says about actions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rules {
@@ -31,6 +33,16 @@ pub struct Rules {
 pub struct Published {
     pub rules: Arc<Rules>,
     pub runtimes: Arc<Runtimes>,
+    /// Where actions are parsed that a running job needs.
+    pub isolation: Isolation,
+}
+
+impl Published {
+    /// Has no server for actions, and no Node.js.
+    pub(crate) fn none() -> Self {
+        let runtimes = Arc::new(Runtimes::new(runtimes::Options::default()));
+        Self { rules: Arc::default(), runtimes, isolation: Isolation::default() }
+    }
 }
 
 /// The private repositories whose actions a run may use: their URLs with credentials. None for a run for a fork, whose

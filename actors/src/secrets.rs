@@ -168,6 +168,7 @@ mod tests {
                 shares_actions: false.into(),
                 public_badges: false.into(),
                 over: None,
+                checks: Default::default(),
             };
             assert!(matches!(apply(put), Reply::Repo { .. }));
         }

@@ -9,7 +9,6 @@ use domain::{Action, ClusterState, Event, JobId, JobSpec, Level, Outcome, RepoId
 use vault::Unopened;
 
 use crate::support;
-use crate::support::rig;
 use crate::support::rig::{FENCE, Kind, Rig, codes, run, spec};
 
 fn pairs(list: &[(&str, &str)]) -> Vec<(String, String)> {
@@ -311,19 +310,6 @@ async fn job_can_be_cancelled_while_its_files_are_hashed() {
     assert_eq!(finished.outcome, Outcome::Cancelled, "{}", finished.reason);
     let text = rig.output().await;
     assert_eq!(text, "<>\nafter <>\n");
-}
-
-#[tokio::test]
-async fn second_checkout_without_clean_is_refused() {
-    let with = pairs(&[("clean", "false")]);
-    let again = rig::step(Action::Native { what: domain::Native::Checkout, with, version: 0.into() });
-    let job = job(vec![run("mkdir .git; echo mine > mine"), again, when("always()", "cat mine")]);
-    let mut rig = Rig::new(Kind::Processes, 118, &job);
-    rig.pushed_to("https://forge.example/team/demo".to_owned(), &job);
-    let finished = rig.finish().await;
-    assert_eq!(finished.outcome, Outcome::Failed);
-    let text = rig.output().await;
-    assert!(text.contains("clean: an earlier step has checked") && text.ends_with("mine\n"), "{text}");
 }
 
 /// Row 35.

@@ -376,6 +376,7 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
         shares_actions: false.into(),
         public_badges: false.into(),
         over: None,
+        checks: Default::default(),
     });
     let event = Event {
         kind: EventKind::Push,

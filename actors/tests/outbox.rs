@@ -100,6 +100,10 @@ impl World {
     }
 
     fn repo(&self, number: u128, kind: &str, forge: &FakeForge) {
+        self.repo_with(number, kind, forge, domain::Checks::default());
+    }
+
+    fn repo_with(&self, number: u128, kind: &str, forge: &FakeForge, checks: domain::Checks) {
         let name = format!("team/app{number}");
         let token = Sealed(self.vault.seal(&name, Purpose::Statuses, TOKEN).unwrap().into());
         let status = StatusApi { forge: kind.to_owned(), api_url: forge.api_url(kind), token };
@@ -115,6 +119,7 @@ impl World {
             shares_actions: false.into(),
             public_badges: false.into(),
             over: None,
+            checks: checks.into(),
         };
         assert!(matches!(self.copy.apply(put), Reply::Repo { .. }));
     }
@@ -159,6 +164,7 @@ impl World {
             triggers: None,
             numbers_from: None,
             reason: String::new(),
+            merge: None.into(),
         };
         assert_eq!(self.copy.apply(expand), Reply::Done);
     }
@@ -348,6 +354,7 @@ async fn undecryptable_token_is_retried_and_never_sent() {
         shares_actions: false.into(),
         public_badges: false.into(),
         over: None,
+        checks: Default::default(),
     });
     let sealed = world.push(1, 1, true);
     // The status of another repository is sent in the meantime.
@@ -371,6 +378,28 @@ async fn workflows_with_the_same_name_have_separate_statuses() {
     contexts.sort();
     contexts.dedup();
     assert_eq!(contexts, ["troupe / a.yml", "troupe / b.yml"]);
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_job_can_have_a_status_of_its_own() {
+    let forge = Arc::new(FakeForge::start(TOKEN).unwrap());
+    let world = World::new(PATIENCE).await;
+    world.copy.until("a registered node", |state| state.nodes.contains(&ME)).await;
+    world.copy.apply(domain::RaiseRelease { to: domain::Release::THIRD }.into());
+    world.repo_with(1, "github", &forge, domain::Checks { has_job_statuses: true, ..Default::default() });
+    let mut run = new_run(RunId(1));
+    run.jobs.push(NewJob { key: "deploy".to_owned(), needs: vec![0], ..run.jobs[0].clone() });
+    world.expand(1, DeliveryId(1), vec![run], false);
+    world.end(JobId { run: RunId(1), index: 0 }, Outcome::Failed).await;
+    let is_over = |s: &domain::ClusterState| s.runs.iter().all(|(_, run)| run.outcome.is_some());
+    world.copy.until("all is sent", |s| is_over(s) && s.outbox.is_empty() && s.job_outbox.is_empty()).await;
+    let told = told(&forge, |_, _| true).await;
+    let last: std::collections::BTreeMap<_, _> =
+        told.iter().map(|one| one.context.as_str()).zip(states(&told)).collect();
+    let wanted =
+        [("troupe / ci", "failure"), ("troupe / ci / build", "failure"), ("troupe / ci / deploy", "success")];
+    assert_eq!(Vec::from_iter(last), wanted);
     world.stop().await;
 }
 

@@ -1,6 +1,7 @@
 //! Tests one node from an accepted push to finished jobs: expansion from a real git server, checkout and run, as plain
 //! processes and in containers. The state is in memory.
 
+mod merges;
 mod notifications;
 mod reruns;
 
@@ -115,7 +116,8 @@ async fn start_on(
         cache: dir.join("runtimes"),
         timeout: Duration::from_secs(20),
     });
-    let published = Published { rules: Arc::new(rules), runtimes: Arc::new(runtimes) };
+    let published =
+        Published { rules: Arc::new(rules), runtimes: Arc::new(runtimes), isolation: Default::default() };
     let work =
         Containers::new(options, shelf.clone(), executor, mirrors.clone()).with_published(published.clone());
     let facts = NodeFacts {
@@ -155,6 +157,10 @@ async fn start_on(
 }
 
 fn register(node: &Node, server: &GitServer) {
+    register_with(node, server, domain::Checks::default());
+}
+
+fn register_with(node: &Node, server: &GitServer, checks: domain::Checks) {
     node.copy.apply(Command::PutRepo {
         id: REPO,
         name: "team/demo".parse().unwrap(),
@@ -167,6 +173,7 @@ fn register(node: &Node, server: &GitServer) {
         shares_actions: false.into(),
         public_badges: false.into(),
         over: None,
+        checks: checks.into(),
     });
 }
 
@@ -446,7 +453,7 @@ async fn used(dir: &Path, docker: bool, steps: &str) -> String {
     let ended = &state.attempts.get(&attempt).unwrap();
     assert_eq!(state.runs.get(&run).unwrap().outcome, Some(Outcome::Succeeded), "{ended:?}\n{log}");
     node.end().await;
-    log
+    support::without_scripts(&log)
 }
 
 #[tokio::test]
@@ -459,7 +466,8 @@ async fn javascript_action_of_another_repository_runs_around_the_steps() {
     std::os::unix::fs::symlink(node.trim(), dir.path().join("provided/node20/bin/node")).unwrap();
     let steps =
         "[{id: g, uses: acme/tools/greet@v1, with: {who: ada}}, {run: 'echo ${{ steps.g.outputs.said }}'}]";
-    assert_eq!(used(dir.path(), false, steps).await, "hello ada, glad\nhello\nbye glad\n");
+    let log = used(dir.path(), false, steps).await;
+    assert!(log.ends_with("has only version 20\nhello ada, glad\nhello\nbye glad\n"), "{log}");
 }
 
 #[tokio::test]

@@ -2,16 +2,16 @@
 #
 #   docker build -t troupe/runner:local - <runner.Dockerfile
 #
-# Without an image registry, scripts/base-image.sh builds it from the same file. `--build-arg BASE=ubuntu:24.04`
-# suits workflows that set up Python or Ruby: those actions download builds for Ubuntu only.
-ARG BASE=debian:bookworm-slim
+# Its base is Ubuntu, because the actions that set up Python or Ruby download builds for Ubuntu only. Without an image
+# registry, scripts/base-image.sh builds it on Debian from the same file.
+ARG BASE=ubuntu:24.04
 # The docker command with its plugins, for jobs with a Docker engine of their own.
 ARG DOCKER=docker:cli
 FROM $DOCKER AS docker
 FROM $BASE
 
-# pipx is on the PATH with a directory that every user may write to, as on GitHub.
-ENV LANG=C.UTF-8 PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/opt/pipx/bin PATH=/opt/pipx/bin:$PATH
+# pipx and rustup have directories that every user may write to, as on GitHub.
+ENV LANG=C.UTF-8 PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/opt/pipx/bin RUSTUP_HOME=/opt/rustup PATH=/opt/pipx/bin:$PATH
 
 # On GitHub, apt-get asks nothing. There is no init here that could start the services of packages.
 RUN echo 'APT::Get::Assume-Yes "true"; Acquire::GzipIndexes "true"; Acquire::Languages "none";' \
@@ -21,7 +21,7 @@ RUN echo 'APT::Get::Assume-Yes "true"; Acquire::GzipIndexes "true"; Acquire::Lan
     && chmod +x /usr/sbin/policy-rc.d
 
 # The rule: what GitHub's Ubuntu image has and Debian too, except services, container engines, what needs a
-# screen, and languages and SDKs that a setup action installs. The groups are GitHub's own list of packages, tools
+# screen, and languages and SDKs that a setup action installs. Many workflows use Node.js without one. The groups are GitHub's own list of packages, tools
 # that Ubuntu always has, and what GitHub installs by other means.
 #
 # The package lists stay, because many workflows install packages without `apt-get update`. Manuals and translations go.
@@ -35,18 +35,27 @@ RUN apt-get update \
         wget xz-utils zip zsync \
         apt-utils bc bsdextrautils build-essential ca-certificates cpio gettext-base less lsb-release lsof procps \
         psmisc strace uuid-runtime xxd \
-        clang clang-format clang-tidy cmake default-mysql-client gh git git-ftp git-lfs libpq-dev ninja-build pipx \
-        postgresql-client python3-dev python3-pip python3-venv yamllint zstd \
+        clang clang-format clang-tidy cmake default-mysql-client gh git git-ftp git-lfs libpq-dev ninja-build nodejs \
+        npm pipx postgresql-client python3-dev python3-pip python3-venv yamllint zstd \
     && apt-get clean \
     && find /usr/share/doc /usr/share/info /usr/share/man -type f ! -name copyright -delete \
     && rm -rf /usr/share/locale/*/LC_MESSAGES
+
+# Debian has rustup only since version 13. It downloads a toolchain when a job first asks for one.
+RUN if apt-cache show rustup >/dev/null 2>&1; then \
+        apt-get install --no-install-recommends rustup \
+        && apt-get clean \
+        && mkdir -p "$RUSTUP_HOME" \
+        && printf 'version = "12"\ndefault_toolchain = "stable"\nprofile = "default"\n' >"$RUSTUP_HOME/settings.toml" \
+        && chmod -R a+rwX "$RUSTUP_HOME"; \
+    else echo 'this base has no package rustup; dtolnay/rust-toolchain installs it in each job'; fi
 
 # - Jobs run as root. `runner` is for workflows that name this user, and for `runner.user = "1001:1001"`. Nodes allow
 #   no job to gain privileges, so its sudo works only where the image is used without Troupe.
 # - Jobs lack two capabilities: sudo would warn at each call that it may not write to the audit log, and ping would
 #   not start, though it needs none. A copy of a file asks for none.
 # - pip may install packages without a virtual environment, because the container is thrown away.
-# - actions/setup-python looks for versions in /opt/hostedtoolcache first, and finds Debian's own there.
+# - actions/setup-python looks for versions in /opt/hostedtoolcache first, and finds the system's own there.
 RUN useradd --create-home --shell /bin/bash --uid 1001 runner \
     && printf 'Defaults !log_allowed\nrunner ALL=(ALL) NOPASSWD: ALL\n' >/etc/sudoers.d/runner \
     && cp /usr/bin/ping /tmp && mv /tmp/ping /usr/bin \

@@ -55,12 +55,14 @@ impl FromStr for Part {
     }
 }
 
-/// What a workflow file may ask for besides an image.
+/// What a container may get besides an image and limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Extras {
     pub options: ContainerOptions,
     pub volumes: Vec<Volume>,
     pub devices: BTreeSet<Device>,
+    /// Busy CPUs are divided in proportion to this: the thousandths of a CPU that are reserved for the container.
+    pub cpu_weight_millis: Option<u32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,12 +82,12 @@ impl Volume {
     /// Reads `name:/path`, `name:/path:ro` and `/path`.
     ///
     /// # Errors
-    /// [`Error::Refused`] for a host directory, an invalid name or path, or a named volume in a job without a
+    /// [`Error::NotAllowed`] for a host directory, an invalid name or path, or a named volume in a job without a
     /// repository.
     pub fn parse(text: &str, repo: Option<RepoId>) -> Result<Self, Error> {
         let refused = |why: &str| {
             let shown: String = text.chars().filter(|c| !c.is_control()).take(200).collect();
-            Error::Refused { action: "mount a volume", why: format!("{shown:?}: {why}") }
+            Error::NotAllowed { action: "mount a volume", why: format!("{shown:?}: {why}") }
         };
         let mut parts = text.split(':');
         let (first, second, mode) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
@@ -146,7 +148,7 @@ impl FromStr for ServicePort {
 
     /// Parses `80`, `8080:80` and `80/udp`.
     fn from_str(text: &str) -> Result<Self, Error> {
-        let refused = || Error::Refused {
+        let refused = || Error::NotAllowed {
             action: "read a port",
             why: format!("{text:?} is not PORT or HOST:PORT, optionally followed by /tcp or /udp"),
         };
@@ -166,12 +168,12 @@ impl FromStr for ServicePort {
 /// Checks the name of a service.
 ///
 /// # Errors
-/// [`Error::Refused`].
+/// [`Error::NotAllowed`].
 pub fn service_name(text: &str) -> Result<String, Error> {
     let why = format!(
         "{text:?} must have 1 to 63 letters, digits, '-', '_' and '.', and begin with a letter, a digit or '_'"
     );
-    options::host(text).ok_or(Error::Refused { action: "name a service", why })
+    options::host(text).ok_or(Error::NotAllowed { action: "name a service", why })
 }
 
 #[derive(Debug, Clone)]
@@ -294,6 +296,8 @@ pub trait Beside: Send + Sync {
         resources: Resources,
         lines: &'a (dyn Fn(Vec<u8>) + Send + Sync),
     ) -> BoxFuture<'a, Result<String, Error>>;
+    /// The id of an image that is here.
+    fn image_id<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<String, Error>>;
     /// Whether an image that is here has this absolute path. Remembered for each image id.
     fn image_has<'a>(&'a self, image: &'a str, path: &'a str) -> BoxFuture<'a, Result<bool, Error>>;
 }

@@ -1,6 +1,7 @@
 //! Runs containers on the Docker engine, with defaults that a job cannot loosen. The only module that uses
 //! bollard.
 
+mod answers;
 mod beside;
 mod blame;
 mod body;
@@ -18,11 +19,14 @@ mod look;
 mod networks;
 mod own_engine;
 mod parcel;
+mod podman;
 mod private;
+mod registries;
+mod triggers;
 mod volume_sizes;
 mod whole;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -38,12 +42,14 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::Mutex;
 
+use self::answers::mended;
 use self::blame::{request_error, start_error, status, words};
 use self::build::Builds;
 use self::evict::Evictor;
 use self::images::Images;
 use self::ledger::Ledger;
 use self::networks::network_of;
+pub use self::registries::Registry;
 use super::eviction::Budget;
 use super::options::ContainerOptions;
 use super::{
@@ -70,6 +76,10 @@ pub struct DockerOptions {
     /// Pauses before retrying a pull that failed because of a rate limit, a timeout or a registry's internal
     /// error.
     pub pull_pauses: [Duration; 3],
+    /// A tag that this node has pulled is pulled again when it is needed after this long.
+    pub pull_after: Duration,
+    /// By host.
+    pub registries: BTreeMap<String, Registry>,
     /// `UID:GID` for containers that see a workspace and whose workflow names no user. None uses the image's
     /// user.
     pub user: Option<String>,
@@ -95,6 +105,8 @@ impl Default for DockerOptions {
             answer: Duration::from_secs(120),
             pull_stall: Duration::from_secs(300),
             pull_pauses: [2, 10, 30].map(Duration::from_secs),
+            pull_after: Duration::from_secs(3600),
+            registries: BTreeMap::new(),
             user: None,
             reachable: None,
             own_images: Vec::new(),
@@ -124,6 +136,8 @@ struct Engine {
     guarded: Mutex<Option<guard::LastTry>>,
     /// Whether an image, by its id, has a path.
     paths: Mutex<HashMap<(String, String), bool>>,
+    /// Since when the health of each container is checked by this node itself.
+    starting: Mutex<HashMap<String, std::time::Instant>>,
 }
 
 impl Engine {
@@ -153,6 +167,7 @@ impl Engine {
             engine_capabilities: engine_capabilities.clone(),
             guarded: Mutex::default(),
             paths: Mutex::default(),
+            starting: Mutex::default(),
         })
     }
 
@@ -204,12 +219,13 @@ impl Engine {
         &self,
         name: &str,
         (attempt, fence, part): (AttemptId, Fence, Part),
-        body: ContainerCreateBody,
+        mut body: ContainerCreateBody,
     ) -> Result<(ContainerId, bool), Error> {
+        self.adapt(&mut body).await?;
         let options = query::CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
         match self.docker.create_container(Some(options), body).await {
             Ok(made) => Ok((ContainerId(made.id), false)),
-            Err(e) if status(&e) == Some(409) => {
+            Err(e) if status(&e) == Some(409) || words(&e).contains("already in use") => {
                 let found = self.all().await?;
                 let same =
                     found.into_iter().find(|f| f.attempt == attempt && f.fence == fence && f.part == part);
@@ -219,6 +235,14 @@ impl Engine {
             }
             Err(e) => Err(start_error("create the container", &e)),
         }
+    }
+
+    /// Fits the description of a container to this engine.
+    async fn adapt(&self, body: &mut ContainerCreateBody) -> Result<(), Error> {
+        if let Some(image) = &mut body.image {
+            *image = self.images.local_name(image).await?;
+        }
+        if self.images.is_podman().await? { podman::adapt(body) } else { Ok(()) }
     }
 
     async fn start_made(&self, id: &ContainerId, lease: &Lease) -> Result<(), Error> {
@@ -247,7 +271,7 @@ impl Engine {
     /// A container that was started may have ended already. Starting it again would run the attempt twice.
     /// The engine locks a container while it starts it, so the answer comes after that.
     async fn was_started(&self, id: &ContainerId) -> Result<bool, Error> {
-        let seen = self.docker.inspect_container(&id.0, None).await;
+        let seen = mended(self.docker.inspect_container(&id.0, None).await);
         let seen = seen.map_err(|e| request_error("inspect the container", &e))?;
         Ok(seen.state.and_then(|state| state.status) != Some(ContainerStateStatusEnum::CREATED))
     }
@@ -263,7 +287,7 @@ impl Engine {
                 return Err(Error::Unreachable("lost the connection while waiting for the container".into()));
             }
         };
-        let seen = self.docker.inspect_container(&id, None).await;
+        let seen = mended(self.docker.inspect_container(&id, None).await);
         let state = match seen {
             Ok(seen) => seen.state,
             Err(e) if status(&e) == Some(404) => None,
@@ -276,7 +300,7 @@ impl Engine {
     async fn all(&self) -> Result<Vec<Found>, Error> {
         let options =
             query::ListContainersOptions { all: true, filters: Some(self.mine()), ..Default::default() };
-        let all = self.docker.list_containers(Some(options)).await;
+        let all = mended(self.docker.list_containers(Some(options)).await);
         let all = all.map_err(|e| request_error("list containers", &e))?;
         Ok(all.into_iter().filter_map(found).collect())
     }
@@ -289,7 +313,15 @@ impl Engine {
         let options = query::StopContainerOptions { t: Some(seconds), ..Default::default() };
         // The engine answers only when the container has ended.
         let docker = self.docker.clone().with_timeout(self.answer.saturating_add(grace));
-        ignore_missing(docker.stop_container(id, Some(options)).await, "stop the container")
+        let stopped = match docker.stop_container(id, Some(options.clone())).await {
+            // Podman stops no paused container.
+            Err(e) if words(&e).contains("state improper") => {
+                ignore_already_done(docker.unpause_container(id).await, "unpause the container")?;
+                docker.stop_container(id, Some(options)).await
+            }
+            stopped => stopped,
+        };
+        ignore_missing(stopped, "stop the container")
     }
 
     /// Pauses the job's container, then its services and steps.
@@ -465,7 +497,9 @@ fn parse_attempt(text: &str) -> Option<AttemptId> {
 /// Ignores errors that say the container is already in the wanted state or has ended.
 fn ignore_already_done(done: Result<(), Bollard>, action: &'static str) -> Result<(), Error> {
     // Not every engine version has a separate status for this.
-    let so = |e: &Bollard| ["is not paused", "is already paused"].iter().any(|so| words(e).contains(so));
+    let so = |e: &Bollard| {
+        ["is not paused", "is already paused", "is not running"].iter().any(|so| words(e).contains(so))
+    };
     match done {
         Err(e) if !matches!(status(&e), Some(404 | 409)) && !so(&e) => Err(request_error(action, &e)),
         _ => Ok(()),

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use beside::{Beside, BesideSpec, Extras, Part};
-pub use docker::{DockerExecutor, DockerOptions};
+pub use docker::{DockerExecutor, DockerOptions, Registry};
 pub use fake::FakeExecutor;
 pub use reachable::Reachable;
 
@@ -167,6 +167,9 @@ pub enum Error {
     },
     #[error("container {0} no longer exists")]
     Gone(String),
+    /// The job asks for something that Troupe does not allow, or cannot read.
+    #[error("Troupe refuses to {action}: {why}")]
+    NotAllowed { action: &'static str, why: String },
     /// The engine refused something that the job or its image asks for.
     #[error("Docker refused to {action}: {why}")]
     Refused {

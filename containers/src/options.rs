@@ -62,14 +62,14 @@ pub struct Health {
 /// Allowed options, as errors list them.
 const ALLOWED: &str = "--health-cmd, --health-interval, --health-timeout, --health-retries, --health-start-period, \
                        --no-healthcheck, --hostname, --user, --workdir, --entrypoint, --shm-size, --tmpfs, --ulimit, \
-                       --memory, --cpus, --network-alias, --env, --label, --read-only";
+                       --memory, --cpus, --name, --network-alias, --env, --label, --read-only";
 
 /// Limits that `--ulimit` may set. Left out are those that give a job priority over others on its machine
 /// (`nice`, `rtprio`, `rttime`) and those that let it hold kernel memory (`msgqueue`, `sigpending`).
 const ULIMITS: [&str; 9] = ["as", "core", "cpu", "data", "fsize", "memlock", "nofile", "nproc", "stack"];
 
 /// # Errors
-/// [`Error::Refused`] with the option and what is allowed.
+/// [`Error::NotAllowed`] with the option and what is allowed.
 pub fn parse(text: &str) -> Result<ContainerOptions, Error> {
     let mut options = ContainerOptions::default();
     let mut words = split(text)?.into_iter();
@@ -146,7 +146,10 @@ fn set(options: &mut ContainerOptions, name: &str, value: String) -> Result<(), 
             options.health.retries = Some(value.parse().map_err(|_| bad("is not a number"))?);
         }
         "--hostname" => options.hostname = Some(host(&value).ok_or_else(|| bad("is not a host name"))?),
-        "--network-alias" => options.aliases.push(host(&value).ok_or_else(|| bad("is not a host name"))?),
+        // Several jobs may ask for one name at once, so it is only that of a host in the job's network.
+        "--name" | "--network-alias" => {
+            options.aliases.push(host(&value).ok_or_else(|| bad("is not a host name"))?)
+        }
         "--user" => options.user = Some(value),
         "--workdir" if !value.starts_with('/') => return Err(bad("is not an absolute path")),
         "--workdir" => options.workdir = Some(value),
@@ -189,7 +192,7 @@ fn set(options: &mut ContainerOptions, name: &str, value: String) -> Result<(), 
 }
 
 fn refused(why: String) -> Error {
-    Error::Refused { action: "create a container with these options", why }
+    Error::NotAllowed { action: "create a container with these options", why }
 }
 
 fn not_allowed(word: &str) -> Error {
@@ -373,7 +376,6 @@ mod tests {
             "--pids-limit -1",
             "--oom-kill-disable",
             "--restart=always",
-            "--name job",
             "-p 80:80",
             "--publish=80",
             "-P",

@@ -12,7 +12,7 @@ const MIB: u64 = 1 << 20;
 /// equally.
 ///
 /// # Errors
-/// [`Error::Refused`] when no memory would be left.
+/// [`Error::NotAllowed`] when no memory would be left.
 pub fn shares(job: Resources, named: &[Option<u64>]) -> Result<(Resources, Vec<Resources>), Error> {
     if job.memory_mib == 0 || named.is_empty() {
         let of = |named: &Option<u64>| Resources { memory_mib: named.map_or(0, mib), ..job };
@@ -28,7 +28,7 @@ pub fn shares(job: Resources, named: &[Option<u64>]) -> Result<(Resources, Vec<R
              lower --memory, or raise x-troupe.resources.memory of the job",
             job.memory_mib
         );
-        return Err(Error::Refused { action: "share the job's memory", why });
+        return Err(Error::NotAllowed { action: "share the job's memory", why });
     }
     let share = |memory: u64| Resources { memory_mib: u32::try_from(memory).unwrap_or(u32::MAX), ..job };
     let services = named.iter().map(|named| share(named.map_or(each, |bytes| u64::from(mib(bytes)))));

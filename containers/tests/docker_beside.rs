@@ -182,7 +182,10 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
     for greedy in ["--memory 65m", "--cpus 0.6"] {
         let spec = bench.beside(service("greedy"), &["true"], greedy)?;
         let error = bench.executor.start_beside(spec, false).await.err().ok_or(greedy)?;
-        assert!(matches!(&error, Error::Refused { why, .. } if why.contains("exceeds the limit")), "{error}");
+        assert!(
+            matches!(&error, Error::NotAllowed { why, .. } if why.contains("exceeds the limit")),
+            "{error}"
+        );
     }
     // A job's own container already has an entrypoint.
     let extras = Extras { options: options::parse("--entrypoint sh")?, ..Extras::default() };

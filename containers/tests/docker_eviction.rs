@@ -43,7 +43,7 @@ impl Bench {
     }
 
     /// Starts a registry and returns its address.
-    fn registry(&self) -> Result<String> {
+    pub fn registry(&self) -> Result<String> {
         let label = format!("--label=troupe.node={}", self.node);
         let id = said(&["run", "--detach", &label, "--publish=127.0.0.1::5000", "troupe/registry:local"])?;
         let address = said(&["port", &id, "5000"])?;
@@ -63,7 +63,7 @@ impl Bench {
     }
 
     /// Puts a new image into the registry, and leaves it in the engine. Returns its name.
-    fn push(&mut self, registry: &str, repository: &str) -> Result<String> {
+    pub fn push(&mut self, registry: &str, repository: &str) -> Result<String> {
         let (name, tar) = (format!("{registry}/{repository}:1"), self.dir.path().join("image.tar"));
         fs::write(self.dir.path().join("file"), vec![0; usize::try_from(SIZE)?])?;
         assert!(
@@ -76,7 +76,7 @@ impl Bench {
     }
 
     /// Returns the name of an image that only the registry has.
-    fn publish(&mut self, registry: &str, repository: &str) -> Result<String> {
+    pub fn publish(&mut self, registry: &str, repository: &str) -> Result<String> {
         let name = self.push(registry, repository)?;
         said(&["rmi", &name])?;
         Ok(name)

@@ -6,4 +6,5 @@ mod docker_engine;
 mod docker_eviction;
 mod docker_executor;
 mod docker_images;
+mod docker_pulls;
 mod docker_stub;

@@ -84,3 +84,19 @@ pub struct PinnedAction {
     pub uses: Arc<str>,
     pub commit: Arc<str>,
 }
+
+/// What is needed to read a step's action when the step is reached.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LateAction {
+    /// `uses: ./PATH`. Earlier steps may have written, changed or moved it.
+    InWorkspace {
+        /// The action's directory. Empty for the workspace itself.
+        path: String,
+        /// The step's inputs, without defaults. Text.
+        with: Variables,
+        /// The SHA-256 of the file from which the step's action was made. None if the commit has no such file.
+        digest: Option<[u8; 32]>,
+    },
+    /// The published form of a built-in action, for inputs that only it understands.
+    Published { uses: String },
+}

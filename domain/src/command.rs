@@ -8,9 +8,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Access, Added, Annotation, Artifact, AttemptId, BootId, CacheEntry, Capacity, ClusterId, DeliveryId,
-    Event, Fence, JobId, Labels, LaterCommand, NewRun, NodeId, NodeName, Outcome, RepoId, RepoName, Right,
-    RunId, Sealed, StepResult, Timestamp, TokenId, Triggers, Verdict,
+    Access, Added, Annotation, Artifact, AttemptId, BootId, CacheEntry, Capacity, Checks, ClusterId,
+    DeliveryId, Event, Fence, JobId, Labels, LaterCommand, Merge, NewRun, NodeId, NodeName, Outcome, RepoId,
+    RepoName, Right, RunId, Sealed, StepResult, Timestamp, TokenId, Triggers, Verdict,
 };
 
 /// A command with its proposer's time. Replicated time never goes back: `apply` uses this time or the last
@@ -87,6 +87,7 @@ pub enum Command {
         shares_actions: Added<2, bool>,
         /// If true, badges can be read without a token.
         public_badges: Added<2, bool>,
+        checks: Added<3, Checks>,
         /// The version that some of these values were copied from. Refused if the repository has changed
         /// since. None if nothing was copied.
         over: Option<Fence>,
@@ -146,6 +147,8 @@ pub enum Command {
         /// The number of the first run, if the runs contain something computed from it. Refused if another
         /// number is next.
         numbers_from: Option<u64>,
+        /// See [`Event::merge`].
+        merge: Added<3, Option<Arc<Merge>>>,
     },
     /// The node could not expand the delivery, which now waits for its next try.
     DeferDelivery {
@@ -369,6 +372,7 @@ impl Command {
                 | Self::Tick { .. }
                 | Self::Later(
                     LaterCommand::PutEnvironmentSecret(_)
+                        | LaterCommand::PutEnvironmentVariable(_)
                         | LaterCommand::RerunJobs(_)
                         | LaterCommand::PutRule(_)
                 )

@@ -37,6 +37,18 @@ pub struct Event {
     /// All that the forge sent: a JSON object as a zlib stream, at most [`crate::limits::MAX_WHOLE_BYTES`].
     /// If set, `payload` is empty.
     pub whole: Added<2, Arc<[u8]>>,
+    /// What the jobs of a pull request build in place of `commit`, which stays its head. Found at expansion.
+    pub merge: Added<3, Option<Arc<Merge>>>,
+}
+
+/// A pull request, merged into its base.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Merge {
+    /// Such as `refs/pull/7/merge`. The base's own ref once the pull request is merged there.
+    pub git_ref: String,
+    pub commit: String,
+    /// The commit as git stores it, so that each node can make it again from its parents. Empty if it is on the base.
+    pub object: String,
 }
 
 // Written by hand, because the event of each new run is compared with another one. An empty string has no
@@ -58,6 +70,7 @@ impl PartialEq for Event {
             base_ref,
             cause,
             whole,
+            merge,
         } = other;
         self.kind == *kind
             && same(&self.git_ref, git_ref)
@@ -70,6 +83,7 @@ impl PartialEq for Event {
             && same(&self.base_ref, base_ref)
             && self.cause == *cause
             && self.whole == *whole
+            && self.merge == *merge
     }
 }
 
@@ -157,7 +171,7 @@ kinds! {
 enum Subject {
     /// The last commit of the default branch.
     DefaultBranch,
-    /// The head of a pull request.
+    /// The head of a pull request, or its merge.
     PullRequest,
     /// The branch, tag or commit that the event names.
     Named,
@@ -190,6 +204,16 @@ impl Event {
             base_ref: String::new(),
             cause: None,
             whole: Added::default(),
+            merge: Added::default(),
+        }
+    }
+
+    /// The ref and the commit that jobs build.
+    #[must_use]
+    pub fn built(&self) -> (&str, &str) {
+        match &*self.merge {
+            Some(merge) => (&merge.git_ref, &merge.commit),
+            None => (&self.git_ref, &self.commit),
         }
     }
 }
@@ -214,7 +238,7 @@ impl EventKind {
         self.subject() == Subject::DefaultBranch
     }
 
-    /// Whether its runs build the head of a pull request.
+    /// Whether its runs build the commits of a pull request.
     #[must_use]
     pub fn is_of_pull_request(self) -> bool {
         self.subject() == Subject::PullRequest

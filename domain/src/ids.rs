@@ -88,6 +88,57 @@ ulid_id!(
     ClusterId, "cluster id"
 );
 
+/// The bits of a run's id that its numeric form leaves out.
+const UNNUMBERED_BITS: u32 = 72;
+
+impl RunId {
+    /// The id as `github.run_id`: its time and the next 8 bits. Until the year 2093 that has 15 digits, which
+    /// JavaScript and expressions keep exactly. None for an id without a time.
+    #[must_use]
+    pub fn numeric(self) -> Option<u64> {
+        Some((self.0 >> UNNUMBERED_BITS) as u64).filter(|number| *number > 0)
+    }
+
+    /// This id with the numeric form that follows the one of `earlier`, unless its own is greater.
+    #[must_use]
+    pub fn after(self, earlier: Self) -> Self {
+        let rest = self.0 & ((1 << UNNUMBERED_BITS) - 1);
+        self.max(Self(Self::first_with(earlier.numeric().unwrap_or(0) + 1).0 | rest))
+    }
+
+    /// The lowest id with this numeric form.
+    pub(crate) fn first_with(number: u64) -> Self {
+        Self(u128::from(number) << UNNUMBERED_BITS)
+    }
+}
+
+/// How a request names a run: by its id, or by what its jobs see as `github.run_id`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RunKey {
+    Id(RunId),
+    Number(u64),
+}
+
+impl FromStr for RunKey {
+    type Err = ParseIdError;
+    fn from_str(s: &str) -> Result<Self, Self::Err> {
+        let is_numeric = s.len() == 15 && s.bytes().all(|b| b.is_ascii_digit());
+        match s.parse() {
+            Ok(number) if is_numeric => Ok(Self::Number(number)),
+            _ => s.parse().map(Self::Id),
+        }
+    }
+}
+
+impl fmt::Display for RunKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id) => id.fmt(f),
+            Self::Number(number) => number.fmt(f),
+        }
+    }
+}
+
 /// Milliseconds since 1970-01-01 UTC.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Timestamp(pub u64);

@@ -236,13 +236,18 @@ pub fn tables_agree(state: &ClusterState) -> Check {
     let noted = noted.chain(state.warnings.iter().map(|(run, _)| run));
     let noted = noted.chain(state.actions.iter().map(|(run, _)| run));
     let noted = noted.chain(state.first_runs.iter().map(|(run, _)| run));
+    let noted = noted.chain(state.job_outbox.iter().map(|(job, _)| &job.run));
     if let Some(run) = noted.into_iter().find(|run| !state.runs.contains(run)) {
         return broken("T-1", format!("something is noted of run {run}, which is not there"));
     }
-    let mut of_environments =
-        state.environment_secrets.iter().map(|((repo, name, _), _)| (*repo, name.clone()));
+    let secrets = state.environment_secrets.iter().map(|(key, _)| key);
+    let keys = secrets.chain(state.environment_variables.iter().map(|(key, _)| key));
+    let mut of_environments = keys.map(|(repo, name, _)| (*repo, name.clone()));
     if let Some((repo, name)) = of_environments.find(|id| !state.environments.contains(id)) {
-        return broken("T-1", format!("a secret is of {name} of {repo}, which is no environment"));
+        return broken(
+            "T-1",
+            format!("a secret or variable is of {name} of {repo}, which is no environment"),
+        );
     }
     if let Some((id, job)) = state
         .jobs

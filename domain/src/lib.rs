@@ -44,15 +44,16 @@ mod table;
 mod tree;
 mod trigger;
 
-pub use action::{ActionSource, Hook, PinnedAction, Program, Runtime};
+pub use action::{ActionSource, Hook, LateAction, PinnedAction, Program, Runtime};
 pub use added::{Added, FIRST_FORMAT, FORMAT, in_version, write_format};
 pub use apply::{
     AddCopies, AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings, AnnounceTraits,
-    CancelDelivery, CloseSession, DeleteArtifact, DropCopies, EndReservation, ExpireArtifacts, FinishAttempt,
-    ForgetLostOutput, FreeSlot, Hold, LaterCommand, LostOutput, OpenSession, PutArtifact,
-    PutEnvironmentSecret, PutPolicy, PutRule, RaiseRelease, RecordBackup, RefusedStatus,
-    RemoveEnvironmentSecret, RemoveRule, ReportNotification, ReportStatus, RerunJobs, RerunScope, Reseal,
-    ResealRule, Reserve, SealLogs, SendResult, Session, is_same_source,
+    CancelDelivery, CloseSession, DeleteArtifact, DropCopies, EndReservation, ExpireArtifacts, ExpireJobs,
+    FinishAttempt, ForgetLostOutput, FreeSlot, Hold, JobStatusSent, LaterCommand, LostOutput, OpenSession,
+    PutArtifact, PutEnvironmentSecret, PutEnvironmentVariable, PutPolicy, PutRule, RaiseRelease,
+    RecordBackup, RefusedStatus, RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveRule,
+    ReportNotification, ReportStatus, RerunJobs, RerunScope, Reseal, ResealRule, Reserve, SealLogs,
+    SendResult, Session, is_same_source,
 };
 pub use authority::{Asker, Authority, Denial};
 pub use cache::{CacheEntry, CacheId};
@@ -61,10 +62,10 @@ pub use command::{AttemptReport, Command, Entry, NodeFacts, Placement, Progress}
 pub use concurrency::{Claimant, Group, GroupId};
 pub use effect::Effect;
 pub use environment::{Environment, Review};
-pub use event::{Event, EventKind};
+pub use event::{Event, EventKind, Merge};
 pub use ids::{
     AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, RepoId,
-    RepoName, RunId, Timestamp, TokenId,
+    RepoName, RunId, RunKey, Timestamp, TokenId,
 };
 pub use leases::{Absence, Absences, Correction, Heartbeat, LeaseTable, NotRenewed, Unheld};
 pub use member::{Admission, JoinToken, JoinUse, RemovedNode};
@@ -75,18 +76,18 @@ pub use planted::{plant as plant_bugs, plant_divergence};
 pub use query::JobCounts;
 pub use queue::{
     Account, Allowance, Amount, Contents, Count, DEFAULT_POOL, Explanation, Expression, ExpressionError,
-    LimitKind, Limits, Meter, Mismatch, NodeTraits, Policy, ReachedLimit, Reason, RepoGroup, Requirements,
-    Scope, Shortage, Standing, Strategy, Tally, Turn, Waits, check_word,
+    LimitKind, Limits, Machine, Machines, Meter, Mismatch, MissingLabels, NodeTraits, Policy, ReachedLimit,
+    Reason, RepoGroup, Requirements, Scope, Shortage, Standing, Strategy, Tally, Turn, Waits, check_word,
 };
 pub use record::{
-    Annotation, Artifact, Attempt, Delivery, DeliveryState, FirstRun, Holding, Job, JobDefinition, JobState,
-    KeyRecord, KeyTarget, Leave, Level, Node, Notice, Outcome, Pause, Repo, Right, Run, RunKind, StepResult,
-    Token,
+    Annotation, Artifact, Attempt, Checks, Delivery, DeliveryState, FirstRun, Holding, Job, JobDefinition,
+    JobState, KeyRecord, KeyTarget, Leave, Level, Node, Notice, Outcome, Pause, Repo, Right, Run, RunKind,
+    StepResult, Token,
 };
 pub use release::Release;
 pub use replicas::Replicas;
 pub use reply::{Refusal, Reply};
-pub use resources::{Capacity, Labels, Resources};
+pub use resources::{Capacity, Labels, Resources, Sizing};
 pub use retry::Retry;
 pub use sealed::{Access, CloneAs, Sealed, StatusApi};
 pub use spec::{

@@ -1,8 +1,30 @@
 //! The limits on what may enter the replicated state.
 
+use crate::Release;
+
 /// For the specifications of all jobs of a proposed run together.
-pub const MAX_SPEC_BYTES: usize = 256 * 1024;
-pub const MAX_JOBS_PER_RUN: usize = 256;
+pub const MAX_SPEC_BYTES: usize = 2 * 1024 * 1024;
+/// Includes groups.
+pub const MAX_JOBS_PER_RUN: usize = 2048;
+/// For commands other than those that bring the jobs of workflows, which may have twice [`spec_bytes`].
+pub const MAX_COMMAND_BYTES: usize = 512 * 1024;
+/// For the specification of an ad hoc job.
+pub const MAX_AD_HOC_BYTES: usize = 256 * 1024;
+/// A workflow job fails after it was queued for this long, if no member has its labels (24 hours).
+pub const MISSING_LABELS_MILLIS: u64 = 24 * 3600 * 1000;
+
+/// [`MAX_SPEC_BYTES`], or what the nodes of an earlier release accept.
+#[must_use]
+pub fn spec_bytes(release: Release) -> usize {
+    if release < Release::THIRD { 256 * 1024 } else { MAX_SPEC_BYTES }
+}
+
+/// [`MAX_JOBS_PER_RUN`], or what the nodes of an earlier release accept.
+#[must_use]
+pub fn jobs_per_run(release: Release) -> usize {
+    if release < Release::THIRD { 256 } else { MAX_JOBS_PER_RUN }
+}
+
 pub const MAX_ATTEMPTS: u16 = 5;
 /// Longest wait before a job is tried again, however often it failed.
 pub const MAX_BACKOFF_SECONDS: u32 = 3600;
@@ -41,11 +63,11 @@ pub const MAX_ANNOTATION_BYTES: usize = 64 * 1024;
 pub const MAX_SECRETS: usize = 100;
 /// Keys for secrets of one node: the current one and older ones.
 pub const MAX_KEYS: usize = 16;
-/// Per repository.
+/// Per repository, and per environment.
 pub const MAX_VARIABLES: usize = 500;
 /// For the value of one variable.
 pub const MAX_VARIABLE_BYTES: usize = 48 * 1024;
-/// For all variables of one repository together.
+/// For all variables of one repository or environment together.
 pub const MAX_VARIABLES_BYTES: usize = 256 * 1024;
 /// Per repository.
 pub const MAX_ENVIRONMENTS: usize = 100;

@@ -14,7 +14,7 @@ use crate::split::split_record;
 use crate::{
     Access, Added, BootId, Capacity, Concurrency, Condition, DeliveryId, Event, Fence, JobForm, JobId,
     Labels, LogIndex, NodeId, NodeName, RepoId, RepoName, Requirements, Resources, Retry, RunId, Sealed,
-    Timestamp, TokenId,
+    Sizing, Timestamp, TokenId,
 };
 
 /// How a job, attempt, run or step ended. Never changes once set.
@@ -151,6 +151,7 @@ split_record! {
     shared requirements: Added<2, Option<Arc<Requirements>>>,
     /// See [`crate::NewJob::image`].
     shared image: Added<2, Option<Arc<str>>>,
+    shared sizing: Added<3, Sizing>,
 }
 
 split_record! {
@@ -197,9 +198,12 @@ split_record! {
     /// Counts up from 1 for each workflow. 0 for runs of the first release, which counted only per
     /// repository.
     own counted: Added<2, u64>,
+    /// If true, its jobs see the run's id as a number, and their workspace at GitHub's path. False for ad hoc
+    /// runs, and for runs from before release 0.3 and their reruns: such things must not change within a run.
+    shared is_like_github: Added<3, bool>,
 }
 
-/// The run that a partial rerun continues. Its jobs see this id and number, because the reused jobs may have put
+/// The run that a rerun continues. Its jobs see this id and number, because earlier jobs may have put
 /// them into the names of artifacts, caches or images.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FirstRun {
@@ -372,6 +376,18 @@ pub struct Repo {
     pub shares_actions: Added<2, bool>,
     /// If true, badges can be read without a token.
     pub public_badges: Added<2, bool>,
+    pub checks: Added<3, Checks>,
+}
+
+/// What pull requests build, and which commit statuses the forge gets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Checks {
+    /// If true, a pull request is built as merged into its base. Otherwise its head is built.
+    pub builds_merge: bool,
+    /// If true, the statuses of a merge queue are named like those of pull requests.
+    pub shares_status_names: bool,
+    /// If true, each job has a status beside that of its run.
+    pub has_job_statuses: bool,
 }
 
 impl std::fmt::Debug for Repo {

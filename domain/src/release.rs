@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, Command};
+use crate::{Checks, ClusterState, Command};
 
 /// A release, without its patch number. Patches do not change anything that other nodes see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -64,6 +64,8 @@ impl Command {
             Self::PutEnvironment { prevent_self_review, .. } if prevent_self_review.is_some() => {
                 Release::SECOND
             }
+            Self::PutRepo { checks, .. } if **checks != Checks::default() => Release::THIRD,
+            Self::ExpandDelivery { merge, .. } if merge.is_some() => Release::THIRD,
             Self::PutRepo { docker, shares_actions, public_badges, .. }
                 if **docker || **shares_actions || **public_badges =>
             {

@@ -13,12 +13,37 @@ pub struct Resources {
     pub memory_mib: u32,
 }
 
+impl Resources {
+    /// What a job that names no resources reserves at least.
+    pub const DEFAULT: Self = Self { cpu_millis: 1000, memory_mib: 1024 };
+}
+
+/// Where the size of a job comes from. The default is that it has named its resources, and gets exactly those.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Sizing {
+    /// The job names no resources, so the queue's policy may.
+    pub is_unsized: bool,
+    /// It may also use the CPUs that others leave idle.
+    pub has_idle_cpus: bool,
+    /// It takes [`Capacity::fair_memory_mib`] of its node.
+    pub has_fair_memory: bool,
+}
+
 /// What a node offers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Capacity {
     pub resources: Resources,
     /// Maximum number of attempts at the same time.
     pub slots: u16,
+}
+
+impl Capacity {
+    /// The memory of a job without a size: an equal part for each such job that the node can run at once.
+    #[must_use]
+    pub fn fair_memory_mib(&self) -> u32 {
+        let jobs = (self.resources.cpu_millis / Resources::DEFAULT.cpu_millis).min(self.slots.into());
+        (self.resources.memory_mib / jobs.max(1)).max(Resources::DEFAULT.memory_mib)
+    }
 }
 
 /// A set of labels, as in `runs-on`. Shared, because many jobs have the same set.

@@ -95,6 +95,7 @@ mod tests {
             labels: Labels::from_iter(["linux"]),
             resources: Resources::default(),
             needs: Arc::new([]),
+            sizing: Default::default(),
         };
         Job { state: JobState::Queued, ..Job::new(kind) }
     }
@@ -114,6 +115,7 @@ mod tests {
             declared: jobs,
             concurrency: None,
             error: None,
+            is_like_github: false.into(),
         };
         Run { number, open_jobs: jobs, created_at: Timestamp(number), ..Run::new(kind) }
     }

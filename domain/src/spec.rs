@@ -8,7 +8,9 @@ use std::sync::Arc;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{ActionSource, Added, Labels, PinnedAction, Program, Release, Requirements, Resources, Retry};
+use crate::{
+    ActionSource, Added, Labels, LateAction, PinnedAction, Program, Release, Requirements, Resources, Retry,
+};
 
 /// A proposed run, created by an expansion or by an ad hoc submit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +64,7 @@ impl NewJob {
             skipped: Added::default(),
             requirements: Added::default(),
             image: Added::default(),
+            is_unsized: Added::default(),
         }
     }
 }
@@ -73,6 +76,9 @@ impl NewJob {
         if release < Release::SECOND {
             self.skipped = Added::default();
             self.image = Added::default();
+        }
+        if release < Release::THIRD {
+            self.is_unsized = Added::default();
         }
         self
     }
@@ -203,6 +209,8 @@ pub struct NewJob {
     pub requirements: Added<2, Option<Arc<Requirements>>>,
     /// The job's image, if it is known before the job starts. Nodes that have it are preferred.
     pub image: Added<2, Option<Arc<str>>>,
+    /// If true, the job names neither CPUs nor memory. The queue's policy and its node then decide them.
+    pub is_unsized: Added<3, bool>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -393,6 +401,10 @@ pub struct StepSpec {
     pub timeout_minutes: String,
     /// If true, a failure of this step does not fail the job. `true`, `false` or text. Empty means false.
     pub continue_on_error: String,
+    /// If true, the next step starts at once, and this one's result counts where an [`Action::Wait`] names it.
+    pub background: Added<3, bool>,
+    /// Set if the step may need another action than `action`, which is known only when the step is reached.
+    pub late: Added<3, Option<Box<LateAction>>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -404,8 +416,7 @@ pub enum Action {
         /// `bash`, `sh`, `python`, or a command with `{0}` in place of the script's path. Text. Empty means
         /// bash if the container has it, otherwise sh.
         shell: String,
-        /// Relative to the workspace. Text. Empty means the workspace itself. Never absolute, and never
-        /// contains `..`.
+        /// Absolute, or relative to the workspace. Text. Empty means the workspace itself.
         working_directory: String,
     },
     /// An action that Troupe implements itself.
@@ -434,6 +445,12 @@ pub enum Action {
     },
     /// An action that brings its own program. Only for clusters of the second release.
     Program(Box<Program>),
+    /// Waits for background steps, by their indices in the job. Only for clusters of the third release.
+    Wait {
+        steps: Vec<u16>,
+        /// If true, they are ended first.
+        cancel: bool,
+    },
 }
 
 impl Default for Action {

@@ -101,13 +101,15 @@ mod tests {
         r#""attempts":1,"retry":{"attempts":3,"backoff_seconds":30,"lost":true,"failed":true,"timed_out":false},"#,
         r#""spread":true,"environment":"live","losses":2,"failures":1,"node":4,"fence":5,"labels":["big","linux"],"#,
         r#""resources":{"cpu_millis":6,"memory_mib":7},"queued_at":8,"placed_at":9,"started_at":10,"#,
-        r#""finished_at":11,"needs":[12,13],"requirements":null,"image":null}"#
+        r#""finished_at":11,"needs":[12,13],"requirements":null,"image":null,"#,
+        r#""sizing":{"is_unsized":false,"has_idle_cpus":false,"has_fair_memory":false}}"#
     );
     const RUN: &str = concat!(
         r#"{"repo":1,"number":2,"delivery":3,"rerun_of":4,"rerun_by":"bob","name":"ci","title":"T","path":"ci.yml","event":{"kind":"Push","#,
         r#""git_ref":"refs/heads/main","commit":"c","before":"","sender":"ada","title":"t","payload":"","from_fork":false,"#,
-        r#""base_ref":"","cause":null,"whole":[]},"jobs":5,"declared":4,"concurrency":null,"#,
-        r#""open_jobs":6,"created_at":7,"finished_at":8,"outcome":"Lost","cancel_requested":true,"error":"ci.yml:1:1: no","counted":0}"#
+        r#""base_ref":"","cause":null,"whole":[],"merge":null},"jobs":5,"declared":4,"concurrency":null,"#,
+        r#""open_jobs":6,"created_at":7,"finished_at":8,"outcome":"Lost","cancel_requested":true,"error":"ci.yml:1:1: no","#,
+        r#""counted":0,"is_like_github":false}"#
     );
 
     fn hash(value: &impl Hash) -> u64 {

@@ -136,7 +136,7 @@ macro_rules! tables {
             sessions: Session($crate::Digest => $crate::Session),
             /// Jobs that a partial rerun took over, each with its original. Retention may have removed that one.
             reused: Reused($crate::JobId => $crate::JobId),
-            /// Partial reruns, each with the run that it continues.
+            /// Reruns, each with the run that it continues.
             first_runs: FirstRun($crate::RunId => $crate::FirstRun),
             /// How many more runs than one have the artifact with this id. Its bytes count once.
             artifact_shares: ArtifactShares($crate::LogIndex => u32),
@@ -170,6 +170,10 @@ macro_rules! tables {
             refused_statuses: RefusedStatus($crate::RepoId => $crate::RefusedStatus),
             /// When a node last sent a whole backup.
             last_backup: LastBackup(() => $crate::Timestamp),
+            /// Jobs whose commit status must be sent, each with the index of the entry that changed it.
+            job_outbox: JobNotice($crate::JobId => $crate::Fence),
+            /// Variables of environments, by the environment's name in lower case and the variable's name.
+            environment_variables: EnvironmentVariable(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
         }
     };
 }

@@ -186,7 +186,8 @@ fn jobs_from_verdicts_count_towards_the_limits_of_the_run() {
     let undecided = |key: &str| NewJob { form: JobForm::Undecided, ..after(key, &[0]) };
     cluster.push(vec![run(1, vec![NewJob::named("a"), undecided("b"), undecided("c"), undecided("d")])]);
     cluster.finish(job(1, 0), Outcome::Succeeded);
-    let large = |byte: u8| vec![SpecBytes(vec![byte; limits::MAX_SPEC_BYTES * 2 / 3].into())];
+    let large =
+        |byte: u8| vec![SpecBytes(vec![byte; limits::spec_bytes(domain::Release::FIRST) * 2 / 3].into())];
     let one = |specs| Verdict::Become { jobs: vec![NewJob::named("x")], specs };
     decide(&mut cluster, job(1, 1), one(large(1)));
     decide(&mut cluster, job(1, 2), one(large(1)));

@@ -9,6 +9,7 @@ mod graph;
 mod holds;
 mod keys;
 mod language;
+mod machines;
 mod members;
 mod notifications;
 mod order;

@@ -6,6 +6,7 @@
 //! programs.
 //! Must not depend on Docker, the network, or anything of the node except the files in the control directory.
 
+mod detached;
 mod files;
 mod forward;
 mod guard;
@@ -13,6 +14,7 @@ mod home;
 mod lease;
 mod machine;
 mod orders;
+mod process;
 mod shared;
 mod spool;
 mod sys;
@@ -47,12 +49,13 @@ fn run(control: PathBuf) -> io::Result<bool> {
         eprintln!("troupe-init: {refused}");
     }
     let (spool, home) = (Arc::new(spool::Spool::new(spool, bell)), home::instead());
-    orders::Job { plan, control, spool, shared: state, home }.run()
+    Arc::new(orders::Job { plan, control, spool, shared: state, home }).run()
 }
 
 fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
     let what = args.next();
+    sys::allow_open_files();
     if what.as_ref().is_some_and(|what| what == "guard") {
         return guarded(args);
     }

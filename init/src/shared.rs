@@ -1,7 +1,7 @@
 //! State shared by the init's threads: cancellation, the node's answers, ended processes and pipes. Also time
 //! limits, which do not count paused time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -17,12 +17,16 @@ pub struct State {
     pub cancelled: bool,
     /// The last order that the node has announced.
     pub told: u32,
-    /// Leader of the running order's process group, until it is reaped.
-    pub group: Option<u32>,
+    /// Leaders of the process groups of running orders, until they are reaped.
+    pub groups: BTreeSet<u32>,
+    /// Detached orders that have not ended.
+    pub detached: BTreeSet<u32>,
+    /// Detached orders that must end now.
+    pub unwanted: BTreeSet<u32>,
     /// The last order that the node ran itself, and its exit code.
     pub host: Option<(u32, i32)>,
-    /// The last order whose process ended.
-    pub exited: u32,
+    /// Orders whose process has ended.
+    pub exited: BTreeSet<u32>,
     /// Number of output pipes that have ended, by order.
     pub drained: BTreeMap<u32, usize>,
 }
@@ -107,13 +111,13 @@ impl Shared {
     }
 }
 
-/// Kills the running step and exits at once, because the node may no longer run the attempt. Nothing more is
+/// Kills the running steps and exits at once, because the node may no longer run the attempt. Nothing more is
 /// written and no order is run. The state stays locked, so that no process can start.
 #[expect(clippy::disallowed_methods, reason = "main waits for a step or writes, and neither may go on")]
 pub fn end(shared: &Shared, code: i32) -> ! {
     let state = shared.lock();
-    if let Some(group) = state.group {
-        sys::signal_group(group, sys::KILL);
+    for group in &state.groups {
+        sys::signal_group(*group, sys::KILL);
     }
     std::process::exit(code)
 }

@@ -1,5 +1,5 @@
 //! System calls that std does not offer. The only place with unsafe code. Must not depend on steps.
-#![allow(unsafe_code)] // A crate for four calls would end the rule that init is compiled by plain rustc.
+#![allow(unsafe_code)] // A crate for a few calls would end the rule that init is compiled by plain rustc.
 
 use std::io;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -12,6 +12,8 @@ unsafe extern "C" {
     fn signal(signal: i32, handler: usize) -> usize;
     fn write(fd: i32, bytes: *const u8, count: usize) -> isize;
     fn clock_gettime(clock: i32, time: *mut [i64; 2]) -> i32;
+    fn getrlimit(resource: i32, limits: *mut [u64; 2]) -> i32;
+    fn setrlimit(resource: i32, limits: *const [u64; 2]) -> i32;
     fn waitid(kind: i32, id: u32, info: *mut u64, options: i32) -> i32;
 }
 
@@ -53,6 +55,20 @@ pub fn since_boot_ms() -> Option<u64> {
     // SAFETY: a timespec of the 64-bit systems that Troupe runs on is two i64, and `time` lives through the call.
     let said = unsafe { clock_gettime(BOOTTIME, &mut time) } == 0;
     said.then(|| time[0] as u64 * 1000 + time[1] as u64 / 1_000_000)
+}
+
+/// Raises the soft limit on open files to that of GitHub's runners. Current engines set it to 1,024, far below their
+/// hard limit. A lower hard limit means that somebody chose both.
+pub fn allow_open_files() {
+    const NOFILE: i32 = 7;
+    const WANTED: u64 = 65_536;
+    let mut limits = [0u64; 2];
+    // SAFETY: an rlimit of the 64-bit systems that Troupe runs on is two u64, and both arrays live through the calls.
+    unsafe {
+        if getrlimit(NOFILE, &mut limits) == 0 && limits[0] < WANTED && limits[1] > WANTED {
+            setrlimit(NOFILE, &[WANTED, limits[1]]);
+        }
+    }
 }
 
 /// Sends a signal to a process group whose leader has not been reaped. No error if the group is gone.

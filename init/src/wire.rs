@@ -6,7 +6,7 @@
 //!
 //! An init is as old as its container, and the node may be older or newer. So these formats never change. The
 //! last byte of the magic is the version. A later version may only be used with an init whose plan has that
-//! version too.
+//! version too. Kinds of orders may be added for jobs that no earlier release can have started.
 
 use std::fmt;
 
@@ -102,6 +102,15 @@ pub enum Work {
     Host,
     /// End the init with exit code 0 or 1.
     Finish { success: bool },
+    /// Start a process beside later orders. The order ends at once. Since release 0.3.
+    Detach(Run),
+    /// Report the output, files and result of that process as this order's, with the times at which they came.
+    Join {
+        /// The number of the order that has started it.
+        detached: u32,
+        /// If true, the process is ended first.
+        cancel: bool,
+    },
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -282,8 +291,13 @@ impl Order {
         match &self.work {
             Work::Host => out.push(0),
             Work::Finish { success } => out.extend([1, u8::from(*success)]),
-            Work::Run(run) => {
-                out.extend([2, u8::from(run.files), u8::from(run.last)]);
+            Work::Join { detached, cancel } => {
+                out.extend([4, u8::from(*cancel)]);
+                out.extend(detached.to_le_bytes());
+            }
+            Work::Run(run) | Work::Detach(run) => {
+                let tag = if matches!(self.work, Work::Run(_)) { 2 } else { 3 };
+                out.extend([tag, u8::from(run.files), u8::from(run.last)]);
                 put(&mut out, &run.script);
                 put(&mut out, run.cwd.as_bytes());
                 for list in [&run.argv, &run.path] {
@@ -309,6 +323,8 @@ impl Order {
             0 => Work::Host,
             1 => Work::Finish { success: r.u8()? == 1 },
             2 => Work::Run(r.run()?),
+            3 => Work::Detach(r.run()?),
+            4 => Work::Join { cancel: r.u8()? == 1, detached: r.u32()? },
             _ => return Err(Error::Malformed("unknown kind of order")),
         };
         r.end()?;

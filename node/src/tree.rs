@@ -124,7 +124,7 @@ pub(crate) async fn start(
         Some(app) => work.with_app(app),
         None => work,
     };
-    let published = published(&config.actions, &data);
+    let published = published(&config.actions, &data, program);
     let work = work.with_published(published.clone());
     let boot = BootId(rand::random());
     let lease = Duration::from_millis(config.leases.leader_ms);
@@ -207,7 +207,7 @@ fn app(config: &config::GithubApp) -> Result<Option<App>, Error> {
 }
 
 /// What jobs need for actions of other repositories.
-fn published(config: &config::Actions, data: &Path) -> Published {
+fn published(config: &config::Actions, data: &Path, program: &Path) -> Published {
     let rules = Rules {
         source: config.source.clone(),
         sources: config.sources.clone(),
@@ -222,7 +222,11 @@ fn published(config: &config::Actions, data: &Path) -> Published {
         cache: data.join("runtimes"),
         timeout: DOWNLOAD_TIMEOUT,
     });
-    Published { rules: Arc::new(rules), runtimes: Arc::new(runtimes) }
+    Published {
+        rules: Arc::new(rules),
+        runtimes: Arc::new(runtimes),
+        isolation: Isolation::in_children(program),
+    }
 }
 
 /// Frequent enough that several heartbeats can be lost before the lease expires.
@@ -265,7 +269,12 @@ fn docker_options(config: &Config, data: &Path) -> DockerOptions {
     // Unreadable values were already refused when the configuration was checked.
     let reachable: Vec<Reachable> =
         config.runner.reachable.iter().filter_map(|text| text.parse().ok()).collect();
+    let registries = config.runner.registries.clone().into_iter().map(|(host, one)| {
+        (host, containers::Registry { mirror: one.mirror, user: one.user, password_file: one.password_file })
+    });
     DockerOptions {
+        pull_after: Duration::from_secs(config.runner.pull_after_seconds),
+        registries: registries.collect(),
         user: (!user.is_empty()).then(|| user.clone()),
         reachable: (!reachable.contains(&Reachable::Everything)).then_some(reachable),
         own_images: config.runner.images.values().chain([&config.runner.default_image]).cloned().collect(),
@@ -299,7 +308,7 @@ fn traits(node: &config::Node, attempts: &Path) -> Result<NodeTraits, Error> {
 }
 
 /// What the node offers to jobs: the configured values or, if they are 0, those of the machine.
-fn capacity(node: &config::Node) -> Capacity {
+pub(crate) fn capacity(node: &config::Node) -> Capacity {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let info = rustix::system::sysinfo();
     let total_mib = (info.totalram as u64).saturating_mul(u64::from(info.mem_unit)) >> 20;

@@ -143,7 +143,7 @@ async fn fork_runs_the_base_workflow_after_approval_and_without_secrets() {
     );
     assert_eq!(node.post(&format!("{path}/approve"), json!({})).await.0, StatusCode::ACCEPTED);
     let log = output(&node, &runs[0]).await;
-    let wanted = ["refs/pull/7/head", "7/head", &branch, "eve", "", &title, ""];
+    let wanted = ["refs/pull/7/merge", "7/merge", &branch, "eve", "", &title, ""];
     let wanted: String = wanted.iter().map(|text| format!("<{text}>\n")).collect();
     assert_eq!(log, wanted);
     assert!(!dir.path().join("pwned").exists(), "it was run");

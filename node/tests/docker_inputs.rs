@@ -81,7 +81,7 @@ fn artifacts_take_many_files_links_and_paths_outside_the_workspace() {
         ("tmp/last.log/b", "soft\n"),
         ("home/a", "home\n"),
         ("mixed/tmp/a.txt", "hard\n"),
-        ("mixed/workspace/many/1", "1\n"),
+        ("mixed/home/runner/work/atwork/atwork/many/1", "1\n"),
     ] {
         assert_eq!(std::fs::read_to_string(kept.join(path)).ok().as_deref(), Some(text), "{path}");
     }

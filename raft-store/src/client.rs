@@ -114,7 +114,7 @@ impl Client {
     /// After [`ProposeError::Unknown`], the command may have been committed. After any other error, it was
     /// not.
     pub async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
-        self.proposals.propose(Some(self.bearer.clone()), command).await
+        self.proposals.propose(Some(self.bearer.clone()), command, domain::Release::FIRST).await
     }
 
     /// The leader, as the nodes report it. When they disagree, the answer with the highest term counts.

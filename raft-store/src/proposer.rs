@@ -74,14 +74,19 @@ impl Proposals {
         (Self { pending, patience }, receiver)
     }
 
-    /// `bearer` is the token secret of the asker. None for commands that the node proposes itself.
+    /// `bearer` is the token secret of the asker. None for commands that the node proposes itself. `release` is one
+    /// that all nodes have.
     pub(crate) async fn propose(
         &self,
         bearer: Option<Bearer>,
         command: Command,
+        release: domain::Release,
     ) -> Result<Committed, ProposeError> {
         let size = codec::size_of(&command);
-        let limit = 2 * limits::MAX_SPEC_BYTES;
+        let limit = match command {
+            Command::ExpandDelivery { .. } | Command::DecideJob { .. } => 2 * limits::spec_bytes(release),
+            _ => limits::MAX_COMMAND_BYTES,
+        };
         if size > limit as u64 {
             return Err(ProposeError::TooLarge { size: size as usize, limit });
         }

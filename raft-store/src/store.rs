@@ -316,7 +316,8 @@ impl Store {
     ) -> Result<Committed, ProposeError> {
         // Check here as well, because the leader may run an older release that cannot decode the command.
         self.state().knows(&command).map_err(|(needed, release)| ProposeError::NotYet { needed, release })?;
-        self.inner.proposals.propose(bearer, command).await
+        let release = self.state().release;
+        self.inner.proposals.propose(bearer, command, release).await
     }
 
     /// The state as this node has applied it. It may be slightly behind the leader. Cheap.

@@ -66,7 +66,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of names above.
-const COMMANDS: usize = 74;
+const COMMANDS: usize = 78;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -88,6 +88,7 @@ fn event() -> Event {
         base_ref: "b".to_owned(),
         cause: Some(RunId(4)),
         whole: Default::default(),
+        merge: None.into(),
     }
 }
 
@@ -199,6 +200,7 @@ fn commands() -> Result<Vec<Command>> {
             shares_actions: false.into(),
             public_badges: false.into(),
             over: None,
+            checks: Default::default(),
         },
         Command::RemoveRepo { id: RepoId(1) },
         Command::CreateToken {
@@ -228,6 +230,7 @@ fn commands() -> Result<Vec<Command>> {
             triggers: Some(triggers()),
             numbers_from: Some(3),
             reason: String::new(),
+            merge: None.into(),
         },
         Command::DeferDelivery {
             delivery: DeliveryId(1),
@@ -380,6 +383,8 @@ fn commands_of_the_queue() -> Result<Vec<Command>> {
         groups: [("g".into(), RepoGroup { repos: vec!["*".into()], allowance })].into(),
         labels: [("l".into(), limits)].into(),
         pools: [("p".into(), Strategy::Pack)].into(),
+        machines: Default::default(),
+        missing_labels: Default::default(),
     };
     let traits = NodeTraits {
         pool: "p".into(),
@@ -415,6 +420,19 @@ fn commands_of_health() -> Vec<Command> {
 
 fn commands_of_repair() -> Vec<Command> {
     vec![domain::ForgetLostOutput.into()]
+}
+
+fn commands_like_github() -> Vec<Command> {
+    let (repo, job) = (RepoId(1), JobId { run: RunId(2), index: 3 });
+    let (environment, name) = ("e".to_owned(), "N".to_owned());
+    let value = "v".to_owned();
+    vec![
+        domain::ExpireJobs { jobs: vec![job] }.into(),
+        domain::JobStatusSent { job, fence: Fence(4) }.into(),
+        domain::PutEnvironmentVariable { repo, environment: environment.clone(), name: name.clone(), value }
+            .into(),
+        domain::RemoveEnvironmentVariable { repo, environment, name }.into(),
+    ]
 }
 
 fn reply_name(reply: &Reply) -> &'static str {
@@ -510,6 +528,7 @@ fn commands_are_encoded_as_ever() -> Result {
         commands_of_the_queue()?,
         commands_of_health(),
         commands_of_repair(),
+        commands_like_github(),
     ]
     .concat()
     {

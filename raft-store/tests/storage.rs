@@ -303,6 +303,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             shares_actions: false.into(),
             public_badges: false.into(),
             over: None,
+            checks: Default::default(),
         },
         C::PutVariable { repo, name: text("TEAM"), value: text("blue") },
         C::PutEnvironment { repo, name: text("Live"), approval: true, prevent_self_review: None.into() },
@@ -325,6 +326,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             triggers: None,
             numbers_from: None,
             reason: String::new(),
+            merge: None.into(),
         },
         C::Place { placements: vec![domain::Placement { job, number: 1, node }] },
         C::Report(domain::AttemptReport {

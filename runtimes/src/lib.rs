@@ -25,7 +25,7 @@ pub enum Libc {
     Musl,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Options {
     /// Directory with runtimes that the administrator provides: `node20/bin/node`, `node24/bin/node`,
     /// `node20-musl/bin/node`, `node24-musl/bin/node`. Empty if there is none.
@@ -92,6 +92,11 @@ impl Runtimes {
         self.search(Runtime { major, libc }).await
     }
 
+    /// Whether the administrator's directory has this version.
+    pub async fn is_provided(&self, major: u16, libc: Libc) -> bool {
+        provided(&self.options, Runtime { major, libc }).await.is_some()
+    }
+
     fn search(&self, runtime: Runtime) -> Shared<Search> {
         let mut searches = self.searches.lock().unwrap_or_else(PoisonError::into_inner);
         let running = searches.get(&runtime).and_then(WeakShared::upgrade);
@@ -103,9 +108,13 @@ impl Runtimes {
     }
 }
 
+async fn provided(options: &Options, runtime: Runtime) -> Option<PathBuf> {
+    let directory = options.directory.join(runtime.to_string());
+    (!options.directory.as_os_str().is_empty() && has_node(&directory).await).then_some(directory)
+}
+
 async fn find(options: Options, runtime: Runtime) -> Result<PathBuf, Error> {
-    let provided = options.directory.join(runtime.to_string());
-    if !options.directory.as_os_str().is_empty() && has_node(&provided).await {
+    if let Some(provided) = provided(&options, runtime).await {
         return Ok(provided);
     }
     let kept = options.cache.join(runtime.to_string());

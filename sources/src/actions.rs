@@ -11,7 +11,7 @@ use std::path::{Component, Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use super::checkout::{components, give};
+use super::checkout::{components, give, move_in};
 use super::clone_url::Credentials;
 use super::git::Git;
 use super::mirror::{is_commit_id, is_unused, mark_as_used};
@@ -62,11 +62,14 @@ impl Mirrors {
         repository: &ActionRepository,
         git_ref: &str,
     ) -> Result<String, Error> {
-        Ok(self.find_action(repository, git_ref).await?.1.commit)
+        let found = self.look_up_action(repository, git_ref, ["tags", "heads"]).await?;
+        let brought = self.bring_action(repository, &found.commit).await;
+        Ok(brought.map_err(|error| explained(error, repository, git_ref))?.1)
     }
 
     /// A mirror with the commit that a branch, tag or commit id names now, or that of the default branch for an
-    /// empty ref. It has no history. The ref of the result is the full name of the branch or tag.
+    /// empty ref. As in `actions/checkout`, a branch wins over a tag. The ref of the result is its full name.
+    /// The mirror has other commits and refs only `with_history`.
     ///
     /// # Errors
     /// As [`Mirrors::resolve_action`].
@@ -74,8 +77,32 @@ impl Mirrors {
         &self,
         repository: &ActionRepository,
         git_ref: &str,
+        with_history: bool,
     ) -> Result<(PathBuf, Point), Error> {
-        self.find_action(repository, if git_ref.is_empty() { HEAD } else { git_ref }).await
+        let git_ref = if git_ref.is_empty() { HEAD } else { git_ref };
+        let point = self.look_up_action(repository, git_ref, ["heads", "tags"]).await?;
+        let explained = |error| explained(error, repository, git_ref);
+        let brought = match with_history {
+            true => self.bring_history(repository, &point).await,
+            false => self.bring_action(repository, &point.commit).await,
+        };
+        let (mirror, commit) = brought.map_err(explained)?;
+        Ok((mirror, Point { commit, ..point }))
+    }
+
+    /// Has a mirror of its own, because the other one is shallow.
+    async fn bring_history(
+        &self,
+        repository: &ActionRepository,
+        point: &Point,
+    ) -> Result<(PathBuf, String), Error> {
+        let mirror = self.action_mirror(repository).with_extension("history");
+        let lock = self.lock(&mirror);
+        let _one_at_a_time = lock.lock().await;
+        self.open_action(&mirror).await?;
+        self.fetch(&mirror, &repository.url, (&point.git_ref, &point.commit), repository.trust).await?;
+        let commit = self.resolve(&mirror, &point.commit).await;
+        Ok((mirror, commit.ok_or_else(|| missing(repository, &point.commit))?))
     }
 
     /// A file at a commit that [`Mirrors::resolve_action`] has returned, on any node. Fetches the commit if
@@ -90,15 +117,22 @@ impl Mirrors {
         commit: &str,
         path: &str,
     ) -> Result<Option<Vec<u8>>, Error> {
-        let mut parts = components(path)?;
+        let parts = components(path)?;
         let (mirror, commit) = self.bring_known(repository, commit).await?;
+        self.read_linked(&mirror, &commit, parts).await
+    }
+
+    pub(super) async fn read_linked(
+        &self,
+        mirror: &Path,
+        commit: &str,
+        mut parts: Vec<String>,
+    ) -> Result<Option<Vec<u8>>, Error> {
         for _ in 0..=MAX_LINKS {
             if parts.is_empty() {
                 break;
             }
-            // Git treats a colon at the beginning of a path as special.
-            let path = format!("./{}", parts.join("/"));
-            match self.read_entry(&mirror, &commit, &path).await? {
+            match self.read_entry(mirror, commit, &parts.join("/")).await? {
                 Some((mode, target)) if mode == LINK => match linked(parts, &target) {
                     Some(next) => parts = next,
                     None => return Ok(None),
@@ -159,6 +193,23 @@ impl Mirrors {
         .await
     }
 
+    /// As [`Mirrors::extract_action`], into `path` below a directory that a job already controls. Git works in
+    /// `staging`, which no container sees.
+    ///
+    /// # Errors
+    /// As [`Mirrors::extract_action`].
+    pub async fn add_action(
+        &self,
+        repository: &ActionRepository,
+        commit: &str,
+        staging: &Path,
+        (actions, path): (&Path, &str),
+    ) -> Result<(), Error> {
+        self.extract_action(repository, commit, staging, None).await?;
+        let (tree, actions, parts) = (staging.to_owned(), actions.to_owned(), components(path)?);
+        blocking("move the action's files", move || move_in(&tree, (&actions, &parts), None, None)).await
+    }
+
     /// Removes mirrors of actions that have not been used for a long time, except those being fetched.
     pub(super) async fn forget_actions(&self) -> io::Result<()> {
         let mut mirrors = match tokio::fs::read_dir(self.root.join(ACTIONS)).await {
@@ -209,12 +260,17 @@ impl Mirrors {
     async fn check_access(&self, repository: &ActionRepository) -> Result<(), Error> {
         match repository.url.credentials() {
             Credentials::Nobody => Ok(()),
-            Credentials::Basic(..) | Credentials::Key(_) => self.ask(repository, HEAD).await.map(drop),
+            Credentials::Basic(..) | Credentials::Key(_) => self.ask(repository, HEAD, &[]).await.map(drop),
         }
     }
 
-    /// Asks the server for the commit of a branch or tag, and for its full name.
-    async fn ask(&self, repository: &ActionRepository, git_ref: &str) -> Result<Point, Error> {
+    /// Asks the server for the commit of a ref, and for its full name. A short name is of the first of `kinds` that has it.
+    async fn ask(
+        &self,
+        repository: &ActionRepository,
+        git_ref: &str,
+        kinds: &[&str],
+    ) -> Result<Point, Error> {
         let mirror = self.action_mirror(repository);
         {
             let lock = self.lock(&mirror);
@@ -224,10 +280,9 @@ impl Mirrors {
         // Without the options, servers list all refs, and forges have some for each pull request.
         let (options, names): (&[&str], _) = match git_ref.starts_with("refs/") || git_ref == HEAD {
             true => (&["--symref"], vec![git_ref.to_owned()]),
-            false => (
-                &["--tags", "--heads"],
-                vec![format!("refs/tags/{git_ref}"), format!("refs/heads/{git_ref}")],
-            ),
+            false => {
+                (&["--tags", "--heads"], kinds.iter().map(|kind| format!("refs/{kind}/{git_ref}")).collect())
+            }
         };
         // The server shows the commit of an annotated tag under the tag's name with `^{}`.
         let names: Vec<_> = names.into_iter().flat_map(|name| [format!("{name}^{{}}"), name]).collect();
@@ -250,23 +305,22 @@ impl Mirrors {
         Ok(Point { git_ref, commit: (*id).to_owned() })
     }
 
-    /// Asks the server what a branch or tag names, and makes sure that the mirror has that commit.
-    async fn find_action(
+    /// Asks the server what a branch, tag or commit id names.
+    async fn look_up_action(
         &self,
         repository: &ActionRepository,
         git_ref: &str,
-    ) -> Result<(PathBuf, Point), Error> {
+        kinds: [&str; 2],
+    ) -> Result<Point, Error> {
         check_ref(git_ref)?;
         let explained = |error| explained(error, repository, git_ref);
-        let found = match is_commit_id(git_ref) {
+        Ok(match is_commit_id(git_ref) {
             true => {
                 self.check_access(repository).await.map_err(explained)?;
                 Point { git_ref: String::new(), commit: git_ref.to_owned() }
             }
-            false => self.ask(repository, git_ref).await.map_err(explained)?,
-        };
-        let (mirror, commit) = self.bring_action(repository, &found.commit).await.map_err(explained)?;
-        Ok((mirror, Point { commit, ..found }))
+            false => self.ask(repository, git_ref, &kinds).await.map_err(explained)?,
+        })
     }
 
     /// Like [`Mirrors::bring_action`], for a commit that a caller has stored.

@@ -47,19 +47,28 @@ impl Mirrors {
     /// Paths that a pull request changes: the changes of its head since it left the base, as in GitHub's
     /// three-dot diff. Without a common ancestor, all paths that differ.
     ///
+    /// A base that has merged the head no longer shows that. So `bases` may list earlier states of the base after
+    /// it, and the first that lacks the head counts. None if there is no such state.
+    ///
     /// # Errors
-    /// [`Error::BadRef`], or git's failure. The mirror must have both commits.
+    /// [`Error::BadRef`], or git's failure. The mirror must have the head.
     pub async fn changed_paths_of_pull_request(
         &self,
         repo: RepoId,
-        base: &str,
+        bases: &[&str],
         head: &str,
-    ) -> Result<Vec<String>, Error> {
-        check_ref(base)?;
+    ) -> Result<Option<Vec<String>>, Error> {
         check_ref(head)?;
         let dir = self.dir(repo);
-        let from = self.merge_base(&dir, base, head).await.unwrap_or_else(|| base.to_owned());
-        self.differing(&dir, &from, head).await
+        for base in bases {
+            check_ref(base.trim_end_matches('^'))?;
+            let Some(base) = self.resolve(&dir, base).await else { continue };
+            let from = self.merge_base(&dir, &base, head).await.unwrap_or(base);
+            if from != head {
+                return self.differing(&dir, &from, head).await.map(Some);
+            }
+        }
+        Ok(None)
     }
 
     /// The commit or tree to compare with when the state before a push is unknown.
@@ -76,7 +85,7 @@ impl Mirrors {
     }
 
     /// The common ancestor of two commits. None if they have none, or if one of them is missing.
-    async fn merge_base(&self, dir: &Path, one: &str, other: &str) -> Option<String> {
+    pub(super) async fn merge_base(&self, dir: &Path, one: &str, other: &str) -> Option<String> {
         let git = Git::new(dir, self.fetch_timeout);
         let found = git.run(&["merge-base", "--end-of-options", one, other]).await.ok()?;
         Some(String::from_utf8_lossy(&found).trim().to_owned()).filter(|id| !id.is_empty())

@@ -15,10 +15,10 @@ use std::time::Duration;
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, chownat, fchown, openat, renameat};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::Error;
 use super::lfs::{self, LargeFiles};
 use super::nested::Submodules;
 use super::staged::{self, Commit, Sparse};
+use super::{Error, overlay};
 
 #[derive(Debug, Clone)]
 pub struct Checkout {
@@ -36,6 +36,8 @@ pub struct Checkout {
     pub workspace: PathBuf,
     /// Relative to the workspace. Empty means the workspace itself. The existing content is replaced.
     pub path: String,
+    /// The commit of an earlier checkout there, which the mirror has. If set, only its files are replaced.
+    pub over: Option<String>,
     /// The full ref that was pushed; names the branch to create. May be empty.
     pub git_ref: String,
     pub commit: String,
@@ -78,6 +80,10 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
         .unwrap_or_else(|join| Err(io::Error::other(join)))
         .map_err(io("make the staging directory"))?;
     let said = wanted.stage(&tree).await?;
+    let earlier = match &wanted.over {
+        Some(commit) => Some(overlay::tracked(&wanted.mirror, commit, wanted.timeout).await?),
+        None => None,
+    };
     let (workspace, staging, owner) = (wanted.workspace.clone(), wanted.staging.clone(), wanted.owner);
     let writing = wanted.writing.clone();
     let moved = tokio::task::spawn_blocking(move || {
@@ -85,7 +91,7 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
         if let Some(owner) = owner {
             give(&tree, owner)?;
         }
-        move_in(&tree, &workspace, &parts, owner)?;
+        move_in(&tree, (&workspace, &parts), owner, earlier.as_deref())?;
         trees::remove_tree(&staging)
     });
     match moved.await {
@@ -169,9 +175,14 @@ pub(super) fn give(directory: &Path, (user, group): (u32, u32)) -> io::Result<()
     })
 }
 
-/// Moves the content of `tree` to `workspace/parts`, replacing what is there. The directories on that path
-/// get the same owner, because git refuses to work in directories of another user.
-fn move_in(tree: &Path, workspace: &Path, parts: &[String], owner: Option<(u32, u32)>) -> io::Result<()> {
+/// Moves the content of `tree` to `workspace/parts`, replacing what is there, or only the `earlier` files. The
+/// directories on that path get the same owner, because git refuses to work in directories of another user.
+pub(super) fn move_in(
+    tree: &Path,
+    (workspace, parts): (&Path, &[String]),
+    owner: Option<(u32, u32)>,
+    earlier: Option<&[PathBuf]>,
+) -> io::Result<()> {
     let give = |directory: &OwnedFd| match owner {
         Some((user, group)) => fchown(directory, Some(Uid::from_raw(user)), Some(Gid::from_raw(group))),
         None => Ok(()),
@@ -187,6 +198,9 @@ fn move_in(tree: &Path, workspace: &Path, parts: &[String], owner: Option<(u32, 
         give(&target)?;
     }
     give(&target)?;
+    if let Some(earlier) = earlier {
+        return overlay::lay_over(tree, target.as_fd(), earlier);
+    }
     // Use the open descriptor, so that a directory that is swapped for a symbolic link is not followed.
     let target_path = PathBuf::from(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&target)));
     for entry in fs::read_dir(&target_path)? {
@@ -243,11 +257,11 @@ mod tests {
         fs::write(tree.join("file"), "new")?;
         fs::write(outside.join("kept"), "old")?;
         std::os::unix::fs::symlink(&outside, workspace.join("sub"))?;
-        let refused = move_in(&tree, &workspace, &["sub".to_owned()], None).unwrap_err();
+        let refused = move_in(&tree, (&workspace, &["sub".to_owned()]), None, None).unwrap_err();
         assert!(is_symlink_error(&refused), "{refused}");
         assert_eq!(fs::read_to_string(outside.join("kept"))?, "old");
         // A symbolic link in the replaced directory is deleted, not followed.
-        move_in(&tree, &workspace, &[], None)?;
+        move_in(&tree, (&workspace, &[]), None, None)?;
         assert_eq!(fs::read_to_string(workspace.join("file"))?, "new");
         assert!(!workspace.join("sub").exists() && outside.join("kept").exists());
         Ok(())

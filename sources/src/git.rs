@@ -114,12 +114,21 @@ impl<'a> Git<'a> {
 
     /// Runs `git ARGS` and returns its standard output.
     pub(super) async fn run<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<Vec<u8>, Error> {
+        Ok(self.run_to(args, &[0]).await?.1)
+    }
+
+    /// Runs a command whose exit code 1 means "no". Returns whether it says yes, and its standard output.
+    pub(super) async fn answer<S: AsRef<OsStr>>(&self, args: &[S]) -> Result<(bool, Vec<u8>), Error> {
+        self.run_to(args, &[0, 1]).await
+    }
+
+    async fn run_to<S: AsRef<OsStr>>(&self, args: &[S], codes: &[i32]) -> Result<(bool, Vec<u8>), Error> {
         let action = action_of(args);
         let ended = tokio::time::timeout(self.deadline, end(&mut self.command(args), &action)).await;
         let (status, stdout, stderr) = ended
             .map_err(|_| Error::TimedOut { action: action.clone(), seconds: self.deadline.as_secs() })??;
-        if status.success() {
-            return Ok(stdout);
+        if status.code().is_some_and(|code| codes.contains(&code)) {
+            return Ok((status.success(), stdout));
         }
         Err(Error::Failed { action, stderr: self.readable(&stderr) })
     }

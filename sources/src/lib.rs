@@ -12,10 +12,13 @@ mod changes;
 mod checkout;
 mod clone_url;
 mod configured;
+mod fetch;
 mod git;
 mod lfs;
+mod merge;
 mod mirror;
 mod nested;
+mod overlay;
 mod reach;
 mod staged;
 mod submodules;
@@ -26,6 +29,7 @@ pub use checkout::{Checkout, checkout};
 pub use clone_url::{CloneUrl, InvalidCloneUrl};
 pub use git::Error;
 pub use lfs::LargeFiles;
+pub use merge::Merged;
 pub use mirror::{
     MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, MAX_WORKFLOWS_BYTES, Mirrors, Point, Source, is_commit_id,
 };

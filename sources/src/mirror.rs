@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::clone_url::Credentials;
 use super::git::Git;
-use super::reach::{self, Reach};
+use super::reach;
 use super::{CloneUrl, Error, check_ref, lfs};
 use addresses::Trust;
 use vault::{Purpose, Vault};
@@ -62,7 +62,7 @@ pub struct Mirrors {
     // Those that wait usually find what they need.
     busy: Arc<Mutex<HashMap<PathBuf, Arc<tokio::sync::Mutex<()>>>>>,
     // When the last successful fetch of each mirror began.
-    fetched: Arc<Mutex<HashMap<PathBuf, Instant>>>,
+    pub(super) fetched: Arc<Mutex<HashMap<PathBuf, Instant>>>,
 }
 
 impl Mirrors {
@@ -150,7 +150,7 @@ impl Mirrors {
         let lock = self.lock(&dir);
         let _one_at_a_time = lock.lock().await;
         // The mirror may have had the commit before the ref included it.
-        self.fetch(&dir, source, Trust::Registered).await?;
+        self.fetch(&dir, &source.url, (&source.git_ref, &source.commit), Trust::Registered).await?;
         if self.leads_to(&dir, &source.git_ref, &point.commit).await {
             return Ok(point);
         }
@@ -173,7 +173,7 @@ impl Mirrors {
         let lock = self.lock(&dir);
         let _one_at_a_time = lock.lock().await;
         // A branch may include it since the last fetch.
-        self.fetch(&dir, source, Trust::Registered).await?;
+        self.fetch(&dir, &source.url, (&source.git_ref, &source.commit), Trust::Registered).await?;
         self.is_reachable(&dir, commit).await
     }
 
@@ -235,7 +235,7 @@ impl Mirrors {
         {
             return Ok(point(commit));
         }
-        self.fetch(dir, source, trust).await?;
+        self.fetch(dir, &source.url, (&source.git_ref, &source.commit), trust).await?;
         let found = match (source.commit.as_str(), source.git_ref.as_str()) {
             ("", "") => self.find(dir, &self.default_branch(source.repo).await?).await,
             ("", git_ref) => self.find(dir, git_ref).await,
@@ -321,10 +321,9 @@ impl Mirrors {
     }
 
     /// A file at a commit that [`Mirrors::ensure`] has fetched. None if the path does not exist or the file
-    /// is larger than a workflow may be.
+    /// is larger than a workflow may be. Follows symbolic links from file to file within the repository.
     pub async fn read_file(&self, repo: RepoId, commit: &str, path: &str) -> Result<Option<Vec<u8>>, Error> {
-        let found = self.read_entry(&self.dir(repo), commit, path).await?;
-        Ok(found.map(|(_, bytes)| bytes))
+        self.read_linked(&self.dir(repo), commit, path.split('/').map(str::to_owned).collect()).await
     }
 
     /// Git's mode of a file or symbolic link, and its content.
@@ -405,67 +404,6 @@ impl Mirrors {
             };
             tokio::fs::create_dir_all(dir).await.map_err(io)?;
             Git::new(dir, self.fetch_timeout).run(&["init", "--quiet", "--bare", "."]).await?;
-        }
-        Ok(())
-    }
-
-    async fn fetch(&self, dir: &Path, source: &Source, trust: Trust) -> Result<(), Error> {
-        let begun = Instant::now();
-        let reach = Reach::open(&source.url, trust, (&self.root, dir)).await?;
-        let url = reach.url.clone();
-        let git = Git::new(dir, self.fetch_timeout).asking(&reach);
-        let all = ["+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"];
-        let args = [
-            "fetch",
-            "--quiet",
-            "--prune",
-            "--no-tags",
-            "--no-recurse-submodules",
-            "--end-of-options",
-            &url,
-            all[0],
-            all[1],
-        ];
-        git.run(&args).await?;
-        self.follow_head(dir, &git, &url).await?;
-        self.fetched.lock().unwrap_or_else(PoisonError::into_inner).insert(dir.to_owned(), begun);
-        let beside = |refspec: String| {
-            let args = [
-                "fetch",
-                "--quiet",
-                "--no-tags",
-                "--no-recurse-submodules",
-                "--end-of-options",
-                &url,
-                &refspec,
-            ]
-            .map(str::to_owned);
-            let git = &git;
-            async move {
-                if let Err(error) = git.run(&args).await {
-                    tracing::debug!(%error, "cannot fetch a commit or ref outside of branches and tags");
-                }
-            }
-        };
-        // For example the head of a pull request, which is on no branch here.
-        let elsewhere = ["refs/heads/", "refs/tags/"].iter().all(|known| !source.git_ref.starts_with(known));
-        if source.git_ref.starts_with("refs/") && elsewhere {
-            beside(format!("+{0}:{0}", source.git_ref)).await;
-        }
-        // A forced push may have moved the branch since the event. Ask for the commit by its id.
-        if is_commit_id(&source.commit) && self.resolve(dir, &source.commit).await.is_none() {
-            beside(format!("{0}:refs/troupe/{0}", source.commit)).await;
-        }
-        Ok(())
-    }
-
-    /// Points the mirror's `HEAD` to the server's default branch. Keeps it if the server does not name one.
-    async fn follow_head(&self, dir: &Path, git: &Git<'_>, url: &str) -> Result<(), Error> {
-        let said = git.run(&["ls-remote", "--symref", "--end-of-options", url, "HEAD"]).await?;
-        let said = String::from_utf8_lossy(&said);
-        let head = said.lines().find_map(|line| line.strip_prefix("ref: ")?.strip_suffix("\tHEAD"));
-        if let Some(head) = head.filter(|head| head.starts_with("refs/heads/") && check_ref(head).is_ok()) {
-            Git::new(dir, self.fetch_timeout).run(&["symbolic-ref", "HEAD", head]).await?;
         }
         Ok(())
     }

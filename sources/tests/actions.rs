@@ -65,9 +65,9 @@ async fn a_ref_leads_to_the_commit_that_it_names_now() -> Result {
         (first.as_str(), &first),
     ] {
         assert_eq!(node.mirrors.resolve_action(&action, git_ref).await?, *wanted, "{git_ref}");
-        assert_eq!(node.mirrors.bring_other(&action, git_ref).await?.1.commit, *wanted, "{git_ref}");
+        assert_eq!(node.mirrors.bring_other(&action, git_ref, false).await?.1.commit, *wanted, "{git_ref}");
     }
-    let (mirror, point) = node.mirrors.bring_other(&action, "").await?;
+    let (mirror, point) = node.mirrors.bring_other(&action, "", false).await?;
     assert_eq!(point.git_ref, "refs/heads/main");
     assert_eq!((&point.commit, git(&mirror, &["cat-file", "-t", &point.commit])?.trim()), (&third, "commit"));
     // Both tags move, and a branch gets the name of one.

@@ -38,6 +38,7 @@ fn wanted(mirrors: &Mirrors, root: &Path, commit: &str, path: &str, depth: u32) 
         owner: None,
         timeout: Duration::from_secs(60),
         writing: None,
+        over: None,
     }
 }
 
@@ -136,8 +137,8 @@ async fn changed_paths_of_a_push_are_found_for_any_previous_commit() -> Result {
     ] {
         assert_eq!(mirrors.changed_paths(repo, before, after).await?, wanted, "{before}..{after}");
     }
-    let found = mirrors.changed_paths_of_pull_request(repo, &third, &topic).await?;
-    assert_eq!(found, ["src/one", "src/\u{e9}"]);
+    let found = mirrors.changed_paths_of_pull_request(repo, &[&third], &topic).await?;
+    assert_eq!(found.unwrap(), ["src/one", "src/\u{e9}"]);
     let error = mirrors.changed_paths(repo, "--output=x", &topic).await.unwrap_err();
     assert!(matches!(error, Error::BadRef { .. }), "{error}");
     let error = mirrors.changed_paths(repo, &first, &gone).await.unwrap_err();

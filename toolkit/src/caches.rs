@@ -1,4 +1,6 @@
-//! Version 1 of the cache service of `@actions/cache`. The client packs and unpacks the archives.
+//! The cache service of `@actions/cache`, here in version 1. The client packs and unpacks the archives.
+
+pub(crate) mod v2;
 
 use std::sync::Arc;
 
@@ -35,7 +37,7 @@ fn version_of(version: &str) -> [u8; 32] {
     Sha256::new().chain_update("toolkit cache\0").chain_update(version).finalize().into()
 }
 
-fn limit(job: &Job) -> Limit {
+pub(crate) fn limit(job: &Job) -> Limit {
     let one = Limit { most: job.limits.cache_bytes, of: "bytes in one cache (caches.cache_mib)" };
     let all =
         Limit { most: job.limits.caches_quota, of: "bytes in a repository's caches (caches.repository_mib)" };
@@ -53,18 +55,30 @@ fn describe(job: &Job, entry: &CacheEntry) -> Value {
         "cacheVersion": hex::encode(entry.version),
         "scope": entry.scope,
         "creationTime": response::rfc3339(entry.created_at),
-        "archiveLocation": job.access.signed_url(&format!("caches/{}", hex::encode(entry.digest))),
+        "archiveLocation": url_of(job, entry),
     })
 }
 
+fn url_of(job: &Job, entry: &CacheEntry) -> String {
+    job.access.signed_url(&format!("caches/{}", hex::encode(entry.digest)))
+}
+
+/// The best cache for a key and its alternatives, one on each line. Records its use.
+async fn best(job: &Job, (first, others): (&str, &str), version: &str) -> Result<Option<CacheEntry>, Error> {
+    let (keys, scopes) = (key::all(first, others)?, job.scopes.clone().await);
+    let found = key::find(&job.state(), job.repo, &scopes, version_of(version), &keys)
+        .map(|(entry, _)| entry.clone());
+    if let Some(entry) = &found {
+        job.mark_used(entry).await;
+    }
+    Ok(found)
+}
+
 pub(crate) async fn find(job: &Job, request: &Request) -> Result<Response, Error> {
-    let (keys, version) = (request.required("keys")?, version_of(&request.required("version")?));
+    let (keys, version) = (request.required("keys")?, request.required("version")?);
     let (first, others) = keys.split_once(',').unwrap_or((&keys, ""));
-    let keys = key::all(first, &others.replace(',', "\n"))?;
-    let scopes = job.scopes.clone().await;
-    let found = key::find(&job.state(), job.repo, &scopes, version, &keys).map(|(entry, _)| entry.clone());
+    let found = best(job, (first, &others.replace(',', "\n")), &version).await?;
     let Some(entry) = found else { return Ok(response::empty(StatusCode::NO_CONTENT)) };
-    job.mark_used(&entry).await;
     Ok(response::json(&describe(job, &entry)))
 }
 

@@ -5,6 +5,7 @@
 
 mod access;
 mod artifacts;
+mod blocks;
 mod build;
 mod caches;
 mod error;

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use http::header::{EXPECT, HeaderName};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use storage::blobs::blocking;
 use tempfile::NamedTempFile;
 
@@ -18,6 +20,20 @@ const JSON: Limit = Limit { most: 64 * 1024, of: "bytes of JSON in a request" };
 const WRITE_BYTES: usize = 128 * 1024;
 /// How much of an unwanted body is read. Twice the toolkit's chunk.
 const DISCARD_BYTES: u64 = 64 << 20;
+
+/// Protobuf's JSON writes these as strings or as numbers.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(try_from = "Value")]
+pub(crate) struct Int64(pub(crate) u64);
+
+impl TryFrom<Value> for Int64 {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Self, String> {
+        let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
+        number.map(Self).ok_or_else(|| format!("expected a whole number, found {value}"))
+    }
+}
 
 pub(crate) struct Request(pub(crate) http::Request<Incoming>);
 

@@ -20,8 +20,8 @@ use crate::build::{self, BuildCache};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use crate::uploads::Uploads;
-use crate::{Job, artifacts, caches};
+use crate::uploads::{Purpose, Uploads};
+use crate::{Job, artifacts, blocks, caches};
 
 /// Further connections wait until one ends.
 const MAX_CONNECTIONS: usize = 256;
@@ -134,8 +134,18 @@ impl Services {
             ("POST", ["twirp", artifacts::SERVICE, call]) => {
                 artifacts::call(job, uploads, call, request).await
             }
+            ("POST", ["twirp", caches::v2::SERVICE, call]) => {
+                caches::v2::call(job, uploads, call, request).await
+            }
             // Azure's client needs three parts: account, container and blob.
-            ("PUT", ["signed", "uploads", id]) => artifacts::put(job, uploads.get(id)?, request).await,
+            ("PUT", ["signed", "uploads", id]) => {
+                let upload = uploads.get(id)?;
+                let limit = match upload.purpose {
+                    Purpose::Cache { .. } => caches::limit(job),
+                    Purpose::Artifact { .. } => artifacts::limit(job),
+                };
+                blocks::put(job, upload, limit, request).await
+            }
             ("GET", ["signed", "artifacts", id]) => artifacts::download(job, id).await,
             _ => Err(Error::NoRoute),
         }

@@ -383,6 +383,7 @@ impl World {
         loop {
             match course.next(&NoEnvironment) {
                 Next::Done(_) => break,
+                Next::Read(wanted) => course.read(wanted.step, workflow::steps::Found::Absent),
                 Next::Wait => panic!("it waits, but there is no order"),
                 Next::Order(order) => {
                     course.started(order.number);

@@ -61,7 +61,8 @@ pub fn github(event: &domain::Event, facts: &Facts) -> Object {
 
 /// As [`github`], with the payload already parsed, because parsing takes time.
 pub(crate) fn github_with(event: &domain::Event, payload: Value, facts: &Facts) -> Object {
-    let (kind, ref_name) = named(&event.git_ref);
+    let (git_ref, commit) = event.built();
+    let (kind, ref_name) = named(git_ref);
     // Prefer the full name from the forge.
     let told = Some(of(&payload, &["repository", "full_name"])).filter(|name| name.contains('/'));
     let repository = told.as_ref().unwrap_or(&facts.repository);
@@ -69,13 +70,13 @@ pub(crate) fn github_with(event: &domain::Event, payload: Value, facts: &Facts) 
     let head = of(&payload, &["pull_request", "head", "ref"]);
     // Runs for forks use the workflow of the base branch. Its commit is not stored.
     let (workflow_at, workflow_sha) =
-        if event.from_fork { (&event.base_ref, "") } else { (&event.git_ref, event.commit.as_str()) };
+        if event.from_fork { (event.base_ref.as_str(), "") } else { (git_ref, commit) };
     let path = format!("{repository}/{}@{workflow_at}", facts.path);
     let host = facts.urls.server.split_once("://").map(|(_, host)| host);
     let texts = [
         ("event_name", event.kind.as_str()),
-        ("sha", &event.commit),
-        ("ref", &event.git_ref),
+        ("sha", commit),
+        ("ref", git_ref),
         ("ref_name", ref_name),
         ("ref_type", kind),
         ("actor", &event.sender),
@@ -112,7 +113,7 @@ pub(crate) fn github_with(event: &domain::Event, payload: Value, facts: &Facts) 
     github
 }
 
-/// The type and name of a ref. For a pull request, GitHub uses the type `branch` and names such as `7/head`.
+/// The type and name of a ref. For a pull request, GitHub uses the type `branch` and names such as `7/merge`.
 fn named(git_ref: &str) -> (&'static str, &str) {
     if let Some(tag) = git_ref.strip_prefix("refs/tags/") {
         return ("tag", tag);

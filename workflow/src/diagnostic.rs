@@ -48,7 +48,7 @@ impl Diagnostic {
 }
 
 impl At {
-    pub(crate) const START: Self = Self { line: 1, column: 1 };
+    pub const START: Self = Self { line: 1, column: 1 };
 
     pub(crate) fn invalid(self, message: impl Into<String>) -> Diagnostic {
         self.says(Kind::Invalid, message.into())

@@ -24,6 +24,7 @@
 //! encoded, or where jobs run.
 
 mod budget;
+mod built_in;
 mod compile;
 mod complaints;
 pub mod contexts;
@@ -45,10 +46,14 @@ pub mod template;
 mod variants;
 mod yaml;
 
-pub use compile::{NoFiles, check_artifacts, directory_of, lint, mebibytes, title_of, warnings};
+pub use compile::{
+    NoFiles, check_artifacts, digest_of_action, directory_of, late_action, lint, mebibytes, title_of,
+    warnings,
+};
 pub use diagnostic::{At, Diagnostic, Kind};
 pub use expand::{
-    Asked, Mint, Occasion, Spec, decide, expand, held_back, is_at, output, secret, triggers, with_inputs,
+    Asked, Mint, Occasion, Spec, decide, expand, held_back, is_at, output, secret, too_large, triggers,
+    with_inputs,
 };
 pub use filter::{Filter, InvalidPattern};
 pub use image_hint::image_hint;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
 use domain::ActionSource;
+use sha2::{Digest, Sha256};
 
 use crate::budget::Budget;
 use crate::compile::directory_of;
@@ -23,6 +24,9 @@ const MAX_FILES: usize = 512;
 const MAX_BYTES: usize = 32 * 1024 * 1024;
 /// For all files together after they are parsed. Aliases and expressions make them larger.
 const PARSED_MIB: usize = 64;
+
+/// The names under which a directory may have its action. The first counts.
+const ACTION_FILES: [&str; 4] = ["action.yml", "action.yaml", "Dockerfile", "dockerfile"];
 
 /// A parsed file and its errors.
 pub(crate) type Read<T> = (Option<T>, Vec<Diagnostic>);
@@ -256,7 +260,7 @@ impl<'a> Used<'a> {
 
     /// The action in a directory, with the name of its file.
     pub(crate) fn action(&self, place: &Place) -> Result<(String, Rc<Read<ActionFile>>), Missing> {
-        for name in ["action.yml", "action.yaml", "Dockerfile", "dockerfile"] {
+        for name in ACTION_FILES {
             let path = place.below(name);
             let (file, read) = self.library.file_of(place.source.as_ref(), &path);
             match read {
@@ -273,6 +277,14 @@ impl<'a> Used<'a> {
             }
         }
         Err(Missing::NotThere)
+    }
+
+    /// Tells whether the file of an action has changed, without parsing it. None if there is none.
+    pub(crate) fn digest(&self, place: &Place) -> Option<[u8; 32]> {
+        ACTION_FILES.into_iter().find_map(|name| {
+            let bytes = self.library.file_of(place.source.as_ref(), &place.below(name)).1.ok()?;
+            Some(Sha256::new_with_prefix(name).chain_update(bytes).finalize().into())
+        })
     }
 
     /// The actions of other repositories that were used so far, with their commits.

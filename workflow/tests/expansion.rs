@@ -279,8 +279,9 @@ fn matrix_stores_each_script_once_and_is_refused_over_the_limit() {
     };
     let run = pushed(&text(15, 16), &Tree::default());
     assert_eq!((run.jobs.len(), run.specs.len()), (241, 2), "the script is stored once");
-    let over = run_of(&text(16, 16), &event(EventKind::Push, "refs/heads/main"), &Tree::default());
-    assert!(over.error.is_some_and(|error| error.contains("more than 256 jobs")));
+    assert_eq!(pushed(&text(16, 16), &Tree::default()).jobs.len(), 257, "the group does not count");
+    let over = run_of(&text(16, 17), &event(EventKind::Push, "refs/heads/main"), &Tree::default());
+    assert!(over.error.as_ref().is_some_and(|error| error.contains("256")), "{:?}", over.error);
 }
 
 #[test]
@@ -385,7 +386,8 @@ fn call_secrets_keep_the_caller_contexts_they_use() {
     assert_eq!(group.concurrency.as_ref().map(|one| one.group.as_str()), Some("d-prod"));
     assert!(group.contexts.contains("prod") && !group.contexts.contains("matrix"), "{}", group.contexts);
     let both = run_of(&text("    concurrency: other\n"), &event(EventKind::Push, "refs/heads/main"), &tree);
-    assert!(both.error.is_some_and(|error| error.contains("only one of them may set it")));
+    let groups = both.jobs.iter().filter_map(|job| Some(job.concurrency.as_ref()?.group.as_str()));
+    assert_eq!(Vec::from_iter(groups.take(2)), ["other", "d-prod"], "{:?}", both.error);
     // A job that uses `needs` is created when the needed jobs have ended.
     let needs = "on: push\njobs: {a: {runs-on: x, steps: [{run: x}]}, b: {needs: a, uses: ./w/inner.yml, secrets: {IN: '${{ secrets[needs.a.outputs.k] }}'}}}\n";
     let run = pushed(needs, &tree);

@@ -270,7 +270,7 @@ fn ran(steps: Vec<StepSpec>, went: impl Fn(&str, &What) -> Over) -> (Vec<String>
         let order = match course.next(&NoEnvironment) {
             Next::Order(order) => order,
             Next::Done(end) => return (seen, end),
-            Next::Wait => panic!("it waits"),
+            other => panic!("{other:?}"),
         };
         let name = match &order.what {
             What::Run { argv, script, .. } if script.is_empty() => {

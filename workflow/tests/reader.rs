@@ -244,11 +244,11 @@ fn unsupported_and_invalid_are_distinguished() {
     };
     assert_eq!(kinds(&job("runs-on: {group: g}\nsteps: [{run: x}]")), [Kind::Unsupported]);
     assert_eq!(kinds(&job("runs-on: x\nservice: {a: {image: b}}\nsteps: [{run: x}]")), [Kind::Invalid]);
-    let both = "runs-on: x\nservice: {a: {image: b}}\nsteps: [{run: x, background: true}]";
+    let both = "runs-on: x\nservice: {a: {image: b}}\nsteps: [{uses: docker://-x}]";
     assert_eq!(kinds(&job(both)), [Kind::Invalid, Kind::Unsupported]);
     assert_eq!(kinds(&job("runs-on: x")), [Kind::Unsupported], "a job without steps");
     assert_eq!(kinds(&job("uses: a/b/.github/workflows/c.yml@v1")), [], "nobody is asked for it here");
-    assert!(kinds(&job("runs-on: x\nsteps: [{run: x, background: true}, {wait-all: }]")).len() >= 2);
+    assert_eq!(kinds(&job("runs-on: x\nsteps: [{run: x, background: true}, {wait-all: }]")), []);
 }
 
 struct One(&'static str);

@@ -35,12 +35,11 @@ fn unsupported_job_settings_are_refused_with_their_place() {
         (workflow("", "id: '%2e%2e'"), "a step's id is \"%2e%2e\""),
         (workflow("", "id: \"a\\0b\""), "a step's id is"),
         (workflow("", &long), "a step's id is"),
-        (workflow("", "background: true"), "7:9: background steps are not supported"),
         (
-            workflow("", "").replace("run: 'true'", "wait-all:"),
-            "7:9: wait, wait-all, cancel and parallel steps",
+            workflow("", "").replace("run: 'true'", "wait: absent"),
+            "7:15: no earlier step with `background: true`",
         ),
-        (workflow("", "").replace("run: 'true'", "uses: ./x"), "7:15: there is no action.yml in \"x\""),
+        (workflow("", "").replace("run: 'true'", "uses: $/x"), "7:15: there is no action.yml in \"x\""),
         (workflow("", "").replace("run: 'true'", "uses: ./../x"), "7:15: \"./../x\" names no action"),
         (workflow("", "").replace("run: 'true'", "uses: docker://-x"), "7:15: invalid image name \"-x\""),
         (

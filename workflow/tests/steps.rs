@@ -121,7 +121,7 @@ impl Told {
         loop {
             match self.next() {
                 Next::Done(end) => return (end, self),
-                Next::Wait => panic!("it waits"),
+                Next::Wait | Next::Read(_) => panic!("it waits"),
                 Next::Order(order) => {
                     let script = match &order.what {
                         What::Run { script, .. } => script.clone(),

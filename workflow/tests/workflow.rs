@@ -250,7 +250,7 @@ fn an_empty_filter_lets_nothing_in() {
 
 #[test]
 fn all_errors_are_reported_at_once() {
-    let text = "on: nope\njobs:\n  a:\n    steps:\n      - run: x\n        background: true\n";
+    let text = "on: nope\njobs:\n  a:\n    steps:\n      - uses: docker://-x\n";
     let lines: Vec<_> = lint(text.as_bytes()).err().unwrap_or_default().iter().map(|d| d.line).collect();
     assert_eq!(lines, [1, 4, 5]);
 }
@@ -306,19 +306,23 @@ fn errors_about_a_bad_file_stay_short() {
 
 #[test]
 fn a_run_that_is_too_large_fails_with_the_reason() {
-    let large = with_step(&format!("run: {}", "x".repeat(300_000)));
-    let name = format!("name: {}\n{}", "n".repeat(300_000), with_step("run: x"));
-    let labels =
-        with_step("run: x").replace("runs-on: x", &format!("runs-on: [{}]", "label,".repeat(19_000)));
-    let labels = labels.replacen("label", &"l".repeat(300_000), 1);
-    for text in [large, name, labels] {
+    let jobs = |job: &dyn Fn(usize) -> String| {
+        (0..8).map(|n| format!("  j{n}: {{{}}}\n", job(n))).collect::<String>()
+    };
+    let long = "x".repeat(300_000);
+    let scripts = jobs(&|n| format!("runs-on: x, steps: [{{run: '{n}'}}]"));
+    let labels = jobs(&|_| "runs-on: '${{ github.ref }}', steps: [{run: x}]".to_owned());
+    for (text, git_ref) in [
+        (format!("on: push\nenv: {{A: {long}}}\njobs:\n{scripts}"), "refs/heads/main".to_owned()),
+        (format!("on: push\njobs:\n{labels}"), format!("refs/heads/{long}")),
+    ] {
         let files = [("ci.yml".to_owned(), text.into_bytes())];
-        let runs = expand(&files, &event(EventKind::Push, "refs/heads/main"), "", &mut Ids::default());
+        let runs = expand(&files, &event(EventKind::Push, &git_ref), "", &mut Ids::default());
         let [run] = runs.as_slice() else { panic!("{} runs", runs.len()) };
         assert_eq!((run.name.as_str(), run.jobs.len()), ("ci.yml", 0));
         let error = run.error.as_deref().unwrap_or_default();
         assert!(
-            error.starts_with("ci.yml: the run takes 3") && error.ends_with("the limit is 262144"),
+            error.starts_with("ci.yml: the run takes 2") && error.ends_with("the limit is 2097152"),
             "{error}"
         );
     }

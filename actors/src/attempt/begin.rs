@@ -27,7 +27,7 @@ pub(super) enum NoStart {
 
 impl Life {
     /// Returns the container, started now or before a restart, and whether it is paused.
-    pub(super) async fn begin(&mut self, workspace: String) -> Result<(ContainerId, bool), NoStart> {
+    pub(super) async fn begin(&mut self) -> Result<(ContainerId, bool), NoStart> {
         if self.task.adopted {
             match self.left().await {
                 Some(found) if found.state == FoundState::Created => {
@@ -50,7 +50,7 @@ impl Life {
         let devices = self.parts.devices(self.task.attempt.job, self.given.event.from_fork);
         self.given.containers.extras.devices =
             devices.map_err(|error| NoStart::Ended(error.outcome(), error.to_string()))?;
-        self.prepare(workspace).await.map_err(|why| NoStart::Ended(Outcome::Lost, why))?;
+        self.prepare().await.map_err(|why| NoStart::Ended(Outcome::Lost, why))?;
         faults::at(Point::Prepared).await;
         let (parts, image) = (Arc::clone(&self.parts), self.given.image.clone());
         let credentials = self.given.containers.credentials.clone();
@@ -60,7 +60,13 @@ impl Life {
         let mut deadline = Instant::now() + self.limit();
         self.until(deadline, &format!("pulling image {image}"), self.patiently(|| source.pull())).await?;
         faults::at(Point::Pulled).await;
-        self.published = self.until(deadline, "fetching actions", self.bring_actions(source)).await?;
+        let tools = self.tool_cache(source).await?;
+        self.given.containers.extras.volumes.extend(tools);
+        let (published, lines) = self.until(deadline, "fetching actions", self.bring_actions(source)).await?;
+        self.published = published;
+        for line in lines {
+            self.tap.say(0, &line).await;
+        }
         let paused = Instant::now();
         let (kill, cancel) = (self.task.kill.clone(), self.task.cancel.clone());
         tokio::select! {
@@ -121,11 +127,12 @@ impl Life {
         told.is_ok()
     }
 
-    async fn prepare(&mut self, workspace: String) -> Result<(), String> {
+    async fn prepare(&mut self) -> Result<(), String> {
         let (attempt, fence, directories) = (self.task.attempt, self.task.fence, self.directories.clone());
-        let plan = plan::of(&self.given.spec, workspace, self.parts.options.grace).encode();
+        let plan =
+            plan::of(&self.given.spec, self.given.workspace.path.clone(), self.parts.options.grace).encode();
         let (permit, first) = (self.permits.now(), self.tap.give());
-        let event = Arc::clone(&self.given.event);
+        let (event, folders) = (Arc::clone(&self.given.event), self.given.containers.folders_of_services());
         let objects = self.given.checked_out().map(|repo| self.parts.mirrors.dir(repo).join("objects"));
         let prepared = tokio::task::spawn_blocking(move || {
             if let Some(objects) = objects {
@@ -134,6 +141,7 @@ impl Life {
             let payload = payload_text(&event);
             let payload = if payload.is_empty() { "{}" } else { &payload };
             directories.prepare(attempt, fence, (&plan, permit, payload))?;
+            folders.iter().try_for_each(|folder| folder.make(&directories))?;
             // Write the first order before the container starts, so that its first step need not wait for the
             // node.
             first.map_or(Ok(()), |(number, order)| directories.order(number, &order))
@@ -152,6 +160,8 @@ impl Life {
     fn container(&self, engine: Option<ContainerId>) -> ContainerSpec {
         let mut mounts = vec![self.directories.given_permit()];
         mounts.extend(self.directories.given());
+        mounts.extend(self.given.workspace.mounts.iter().cloned());
+        mounts.extend(self.given.containers.folders.iter().map(|folder| folder.mount(&self.directories)));
         mounts.extend(self.objects());
         mounts.extend(self.published.iter().cloned());
         mounts.extend(self.engine_socket());
@@ -225,7 +235,9 @@ impl Life {
                     return Err(NoStart::Ended(Outcome::Lost, error.to_string()));
                 }
                 // The job asks for something impossible, such as a missing image or one that cannot start.
-                Err(error @ (Error::ImageMissing { .. } | Error::Refused { .. })) => {
+                Err(
+                    error @ (Error::ImageMissing { .. } | Error::NotAllowed { .. } | Error::Refused { .. }),
+                ) => {
                     return Err(NoStart::Ended(Outcome::Failed, error.to_string()));
                 }
             }

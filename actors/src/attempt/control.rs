@@ -44,10 +44,12 @@ pub(super) struct Directories {
     pub(super) event: PathBuf,
     pub(super) temp: PathBuf,
     pub(super) workspace: PathBuf,
+    /// What the job sees as the parent of its workspace. The node never looks into it.
+    pub(super) around_workspace: PathBuf,
     pub(super) staging: PathBuf,
     /// The files of actions from other repositories.
     pub(super) actions: PathBuf,
-    /// Links to the runtimes of these actions.
+    /// The runtimes of these actions, or links to them.
     pub(super) runtimes: PathBuf,
     /// The socket of the job's own Docker engine.
     pub(super) engine: PathBuf,
@@ -61,6 +63,7 @@ impl Directories {
         let control = root.join("control");
         Self {
             workspace: root.join("workspace"),
+            around_workspace: root.join("around"),
             staging: root.join("staging"),
             actions: root.join("actions"),
             runtimes: root.join("runtimes"),
@@ -76,9 +79,10 @@ impl Directories {
     }
 
     /// The directories that a new container must find empty.
-    fn trees(&self) -> [&PathBuf; 7] {
-        let Self { control, workspace, staging, temp, actions, runtimes, engine, .. } = self;
-        [control, workspace, staging, temp, actions, runtimes, engine]
+    fn trees(&self) -> [&PathBuf; 8] {
+        let Self { control, workspace, around_workspace, staging, temp, actions, runtimes, engine, .. } =
+            self;
+        [control, workspace, around_workspace, staging, temp, actions, runtimes, engine]
     }
 
     /// Mounts that every container of the attempt gets: the event and the temporary directory.
@@ -115,7 +119,7 @@ impl Directories {
         // machine cannot reach them: see `make`.
         self.make()?;
         fs::write(self.root.join(FENCE), format!("{attempt} {fence}"))?;
-        for directory in [&self.control, &self.workspace, &self.temp] {
+        for directory in [&self.control, &self.workspace, &self.around_workspace, &self.temp] {
             fs::create_dir(directory)?;
             fs::set_permissions(directory, Permissions::from_mode(0o777))?;
         }

@@ -1,8 +1,9 @@
 //! Determines the outcome of an attempt from everything known at its end. Pure.
 
-use domain::{Outcome, Resources};
+use domain::Outcome;
 use init::{disk, permit};
 
+use super::size::Size;
 use containers::{Error, Exit};
 use storage::logs;
 
@@ -55,11 +56,10 @@ pub(super) fn conclude(
     end: Option<(Outcome, String)>,
     exit: &Result<Exit, Error>,
     asked: bool,
-    resources: Resources,
+    size: Size,
 ) -> (Outcome, String) {
     let starved = exit.as_ref().is_ok_and(|exit| exit.oom_killed);
-    let memory =
-        format!("out of memory: the kernel killed a process; the job has {} MiB", resources.memory_mib);
+    let memory = size.out_of_memory();
     match (end, cause, exit) {
         (Some((Outcome::Failed, reason)), _, _) if starved => {
             (Outcome::Failed, format!("{reason}: {memory}"))
@@ -116,7 +116,11 @@ pub(super) fn conclude(
 mod tests {
     use super::*;
 
-    const RESOURCES: Resources = Resources { cpu_millis: 0, memory_mib: 64 };
+    const SIZE: Size = Size {
+        limits: domain::Resources { cpu_millis: 0, memory_mib: 64 },
+        reserved_cpu_millis: 1000,
+        is_unsized: true,
+    };
 
     fn exit(code: i64, oom_killed: bool) -> Result<Exit, Error> {
         Ok(Exit { code, oom_killed, error: None })
@@ -132,7 +136,7 @@ mod tests {
         exit: &Result<Exit, Error>,
         asked: bool,
     ) -> Outcome {
-        conclude(cause, end, exit, asked, RESOURCES).0
+        conclude(cause, end, exit, asked, SIZE).0
     }
 
     #[test]
@@ -151,10 +155,10 @@ mod tests {
         assert_eq!(outcome(broken, said(Succeeded), &exit(0, false), false), Failed);
         let trouble = Some(Cause::Trouble("disk full".to_owned()));
         assert_eq!(outcome(trouble, said(Succeeded), &exit(0, false), false), Lost);
-        let (outcome, reason) = conclude(None, said(Failed), &exit(1, true), false, RESOURCES);
+        let (outcome, reason) = conclude(None, said(Failed), &exit(1, true), false, SIZE);
         assert_eq!(outcome, Failed);
         assert!(reason.contains("said") && reason.contains("64 MiB"), "{reason}");
-        let (outcome, reason) = conclude(None, None, &exit(3, false), false, RESOURCES);
+        let (outcome, reason) = conclude(None, None, &exit(3, false), false, SIZE);
         assert!(outcome == Failed && reason.contains("code 3"), "{reason}");
     }
 

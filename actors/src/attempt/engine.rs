@@ -20,6 +20,8 @@ const DIRECTORY: &str = "/troupe/engine";
 const FILE: &str = "docker.sock";
 /// The directory for temporary files, which the job and its engine share.
 const TEMP: &str = "/troupe/temp";
+/// The workspace's parent, at a path that does not depend on the repository.
+const AROUND: &str = "/troupe/around";
 /// Where an engine keeps its images and containers. It cannot keep them in the file system of a container.
 const DATA: &str = "/var/lib/docker";
 
@@ -39,7 +41,7 @@ impl OwnEngine {
     /// The job's container shares the engine's network, so the engine gets the names that the job's container would
     /// have there.
     pub(super) fn of(job: &mut Extras, resources: Resources) -> Self {
-        let mut extras = Extras::default();
+        let mut extras = Extras { cpu_weight_millis: job.cpu_weight_millis, ..Extras::default() };
         extras.options.hostname = job.options.hostname.take();
         extras.options.aliases = std::mem::take(&mut job.options.aliases);
         extras.volumes.push(Volume { name: None, path: DATA.to_owned(), read_only: false });
@@ -76,8 +78,9 @@ impl Life {
         let source = ImageSource { executor: &*parts.executor, name: image, credentials: None };
         let had = self.patiently(|| source.pull());
         self.until(deadline, &format!("pulling image {image} of the job's Docker engine"), had).await?;
-        let workspace = Mount::writable(self.directories.workspace.clone(), WORKSPACE);
+        let workspace = self.given.workspace.all_mounts(&self.directories);
         let socket = Mount::writable(self.directories.engine.clone(), DIRECTORY);
+        let around = Mount::writable(self.directories.around_workspace.clone(), AROUND);
         let spec = BesideSpec {
             attempt: self.task.attempt,
             fence: self.task.fence,
@@ -85,7 +88,7 @@ impl Life {
             image: image.clone(),
             permit: self.directories.permit.clone(),
             // The engine mounts directories of the job at the paths that the job knows.
-            mounts: [workspace, socket].into_iter().chain(self.directories.given()).collect(),
+            mounts: workspace.into_iter().chain([socket, around]).chain(self.directories.given()).collect(),
             workdir: None,
             env: Vec::new(),
             entrypoint: None,
@@ -123,7 +126,7 @@ impl Parts {
     /// them. Call this before the engine is removed.
     pub(super) async fn give_back(&self, engine: &ContainerId) {
         let Some(beside) = self.executor.beside() else { return };
-        if let Err(error) = beside.give_back(engine, &[WORKSPACE, TEMP]).await {
+        if let Err(error) = beside.give_back(engine, &[WORKSPACE, AROUND, TEMP]).await {
             tracing::warn!(id = engine.0, %error, "cannot take back the files of a job's Docker engine");
         }
     }

@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use workflow::steps::{Image, Order, What};
 
 use super::end::{Cause, conclude};
-use super::hashes::Hashing;
 use super::host::{Done, Hosts};
 use super::lead::{Did, Lead, Noted};
 use super::life::{Life, RETRY, lease_of};
+use super::lookups::Lookups;
 use super::native::{self, Line, Lines, NativeContext};
 use super::pausing::Pausing;
 use super::{Parts, plan};
@@ -48,7 +48,7 @@ struct Watch {
     patience: Instant,
     pause: Duration,
     hosts: Hosts,
-    hashing: Hashing,
+    lookups: Lookups,
     /// Requests to stop the container, as tasks, because the executor may hang.
     stops: JoinSet<Result<(), Error>>,
     pausing: Pausing,
@@ -68,7 +68,7 @@ impl Life {
             patience: self.patience(),
             pause: Duration::ZERO,
             hosts: Hosts::default(),
-            hashing: Hashing::default(),
+            lookups: Lookups::default(),
             stops: JoinSet::new(),
             pausing: Pausing::of(still, self.note),
         };
@@ -105,8 +105,8 @@ impl Life {
                     }
                     self.answer(&mut watch, order, done).await;
                 }
-                Some((patterns, hash)) = watch.hashing.next() => {
-                    if let Err(error) = self.tap.note(Noted::Hash(patterns, hash)).await {
+                Some(answer) = watch.lookups.next() => {
+                    if let Err(error) = self.tap.note(answer).await {
                         watch.breaks(Cause::of(error));
                     }
                 }
@@ -149,7 +149,7 @@ impl Life {
         if let Err(cause) = self.drain().await {
             watch.cause.get_or_insert(cause);
         }
-        conclude(watch.cause, self.said(), &exit, self.asked(), self.given.resources)
+        conclude(watch.cause, self.said(), &exit, self.asked(), self.given.size)
     }
 
     /// Copies new data from the spool, gives the init its next order, and starts or ends steps that the node
@@ -172,11 +172,11 @@ impl Life {
         {
             watch.breaks(cause);
         }
-        if watch.hashing.is_idle()
-            && let Some(patterns) = self.tap.lead().and_then(Lead::asked).cloned()
+        if watch.lookups.is_idle()
+            && let Some(question) = self.tap.lead().and_then(Lead::asked).cloned()
             && self.may_go_on(watch.cause.as_ref())
         {
-            self.hash(&mut watch.hashing, patterns);
+            self.look_up(&mut watch.lookups, question);
         }
         let lead = self.tap.lead();
         let (wanted, answered) = (lead.and_then(Lead::wanted).cloned(), lead.and_then(Lead::answered));
@@ -240,6 +240,8 @@ impl Life {
         let (repo, directories) = (given.repo.clone(), self.directories.clone());
         let (slot, lease, resources) = (task.slot, lease_of(task), given.containers.resources);
         let (uploaded, engine, objects) = (self.uploaded(), self.engine_socket(), self.objects());
+        let (workspace, size, weight) =
+            (given.workspace.clone(), given.size, given.containers.extras.cpu_weight_millis);
         let lines = Lines(watch.lines.0.clone());
         let credentials = match &order.what {
             What::Docker { image: Image::Name(image), .. } => given.credentials_for(native::image_of(image)),
@@ -257,6 +259,9 @@ impl Life {
                 slot,
                 lease,
                 resources,
+                cpu_weight_millis: weight,
+                size,
+                workspace,
                 repo,
                 event,
                 directories,
@@ -323,7 +328,7 @@ impl Watch {
     /// Stops everything that the node does for a step.
     fn gives_up(&mut self) {
         self.hosts.abort();
-        self.hashing = Hashing::default();
+        self.lookups = Lookups::default();
     }
 
     /// Ends the container because the attempt cannot continue.

@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use domain::{
-    Action, AttemptId, ClusterState, Event, JobId, JobSpec, Native, Repo, RepoId, Resources, StepSpec,
-    Variables,
-};
+use domain::{Action, AttemptId, ClusterState, Event, JobId, JobSpec, Native, Repo, RepoId, Variables};
 use workflow::expression::Value;
 use workflow::steps;
 
@@ -15,9 +12,12 @@ use super::Parts;
 use super::control::Directories;
 use super::engine;
 use super::native::{self, GITHUB_HOME, GITHUB_WORKSPACE};
-use super::published::{self, ACTIONS, RUNTIMES};
+use super::plan;
+use super::published::{ACTIONS, RUNTIMES};
 use super::services::JobContainers;
+use super::size::Size;
 use super::token::Tokens;
+use super::workspace::Workspace;
 use crate::contexts::environment;
 use crate::contexts::{self, Facts};
 use crate::secrets::{JobSecrets, Unavailable};
@@ -38,7 +38,10 @@ pub(super) struct Given {
     pub(super) containers: JobContainers,
     /// Environment of the container.
     pub(super) env: BTreeMap<String, String>,
-    pub(super) resources: Resources,
+    pub(super) size: Size,
+    pub(super) workspace: Workspace,
+    /// The repository whose installed tools the job may use and change.
+    pub(super) tools_of: Option<RepoId>,
     pub(super) event: Arc<Event>,
     pub(super) repo: Option<(RepoId, Repo)>,
     /// Whether the job gets the cache and artifact services.
@@ -55,17 +58,17 @@ pub(super) struct Given {
 }
 
 impl Given {
-    /// Reads the input of an attempt. `workspace` is the path that the job sees, `variables` are the values
-    /// of `vars`, and `tokens` were made for the job. The error is a message for people, without secrets.
+    /// Reads the input of an attempt. `variables` are the values of `vars`, and `tokens` were made for the job. The
+    /// error is a message for people, without secrets.
     pub(super) fn read(
         parts: &Parts,
         attempt: AttemptId,
         slot: u16,
-        (workspace, directories): (&str, &Directories),
+        directories: &Directories,
         (variables, tokens): (&Variables, Tokens),
     ) -> Result<Self, String> {
         let mut known = Vec::new();
-        Self::made(parts, (attempt, slot), (workspace, directories), (variables, tokens, &mut known))
+        Self::made(parts, (attempt, slot), directories, (variables, tokens, &mut known))
             .map_err(|why| without(&why, &known))
     }
 
@@ -74,7 +77,7 @@ impl Given {
     fn made(
         parts: &Parts,
         (attempt, slot): (AttemptId, u16),
-        (workspace, directories): (&str, &Directories),
+        directories: &Directories,
         (variables, tokens, opened): (&Variables, Tokens, &mut Vec<String>),
     ) -> Result<Self, String> {
         let state = parts.replica.state();
@@ -87,6 +90,9 @@ impl Given {
             .map_err(|error| format!("cannot read the specification of job {}: {error}", attempt.job))?;
         let repo = run.repo.and_then(|id| Some((id, state.repos.get(&id)?.clone())));
         let node = parts.options.name.as_str();
+        let workspace = Workspace::of(parts, directories, run, repo.as_ref().map(|(_, repo)| repo));
+        let capacity = state.nodes.get(&parts.options.node).map(|node| node.capacity).unwrap_or_default();
+        let size = Size::of(job, capacity, std::thread::available_parallelism().map_or(1, usize::from));
         let id = if spec.id.is_empty() { &job.key } else { spec.id.as_str() };
         let [event_path, temp] = directories.given().map(|mount| parts.seen(&mount.from, &mount.to));
         let of_repo = repo.as_ref().filter(|_| spec.expressions).map(|(id, _)| *id);
@@ -110,7 +116,7 @@ impl Given {
             attempt,
             repo: repo.as_ref().map(|(_, repo)| repo),
             node,
-            workspace,
+            workspace: &workspace.path,
             event_path: &event_path,
             temp: &temp,
             debug: is_debugged(&secrets),
@@ -130,7 +136,9 @@ impl Given {
             env: environment::of_job(&spec, facts),
             image: String::new(),
             containers: JobContainers::default(),
-            resources: job.resources,
+            size,
+            workspace: workspace.clone(),
+            tools_of: None,
             event: Arc::clone(&run.event),
             repo: repo.clone(),
             has_toolkit: false,
@@ -142,7 +150,7 @@ impl Given {
             node: format!("{}/node", parts.seen(&directories.runtimes, RUNTIMES)),
             spec: Arc::clone(&spec),
         };
-        let course = steps::Course::new(given.course(workspace));
+        let course = steps::Course::new(given.course());
         let mut container = course.container(&spec.container)?;
         let services = course.services()?;
         // Runs from forks get no named volumes, because later jobs of the repository would find their files
@@ -150,22 +158,25 @@ impl Given {
         let of_volumes = run.repo.filter(|_| !run.event.from_fork);
         // Only for the default branch: other branches may be less trusted, and could replace the tools.
         let triggers = of_volumes.and_then(|repo| state.triggers.get(&repo));
-        if triggers.is_some_and(|triggers| triggers.git_ref == run.event.git_ref) {
-            container.volumes.extend(published::tool_cache(&spec.steps, slot, &container.volumes));
-        }
+        given.tools_of =
+            of_volumes.filter(|_| triggers.is_some_and(|triggers| triggers.git_ref == run.event.git_ref));
         let has_engine = !run.event.from_fork && repo.as_ref().is_some_and(|(_, repo)| *repo.docker);
         if has_engine {
             engine::without_socket(&mut container);
             given.env.extend([engine::variable()]);
         }
-        let job_containers =
-            JobContainers::of(&container, &services, job.resources, (of_volumes, has_engine));
-        given.containers = job_containers?;
+        given.containers =
+            JobContainers::of(&container, &services, (size, &workspace), (of_volumes, has_engine))?;
         if let Some(beside) = parts.executor.beside().filter(|_| spec.expressions) {
             let called = |part: &Part| beside.called(attempt, part, slot);
             given.contexts.push(("job".to_owned(), given.containers.context(called)));
         }
-        given.image = parts.options.image(&container.image, &job.labels).to_owned();
+        given.image = match container.image.is_empty() {
+            true => {
+                parts.options.image(state.policy(), repo.as_ref().map(|(_, repo)| &repo.name), &job.labels)
+            }
+            false => container.image,
+        };
         // Without expressions the log is not masked.
         if let Some(access) = tokens.toolkit.filter(|_| spec.expressions) {
             given.has_toolkit = true;
@@ -178,11 +189,11 @@ impl Given {
     }
 
     /// Input for the job's course.
-    pub(super) fn course(&self, workspace: &str) -> steps::Given {
+    pub(super) fn course(&self) -> steps::Given {
         steps::Given {
             spec: Arc::clone(&self.spec),
             path: self.path.to_string(),
-            workspace: workspace.to_owned(),
+            workspace: self.workspace.path.clone(),
             actions: self.actions.clone(),
             node: self.node.clone(),
             contexts: self.contexts.clone(),
@@ -201,6 +212,7 @@ impl Given {
             |on_node: &PathBuf, in_job: String| Shared { on_node: on_node.clone(), in_job: in_job.into() };
         let [_, temp] = directories.given();
         let directories = vec![
+            shared(&directories.workspace, self.workspace.path.clone()),
             shared(&directories.workspace, parts.seen(&directories.workspace, environment::WORKSPACE)),
             shared(&directories.workspace, GITHUB_WORKSPACE.to_owned()),
             shared(&temp.from, parts.seen(&temp.from, &temp.to)),
@@ -219,10 +231,11 @@ impl Given {
         }
     }
 
-    /// The repository whose objects the container may see. Only if a step checks it out, and never for a
+    /// The repository whose objects the container may see. Only if a step may check it out, and never for a
     /// fork: its jobs see only the objects of what they check out.
     pub(super) fn checked_out(&self) -> Option<RepoId> {
-        let sees = !self.event.from_fork && checks_out(&self.spec.steps);
+        let checks_out = |action: &Action| matches!(action, Action::Native { what: Native::Checkout, .. });
+        let sees = !self.event.from_fork && plan::may_have(&self.spec.steps, &checks_out);
         self.repo.as_ref().filter(|_| sees).map(|(id, _)| *id)
     }
 }
@@ -249,14 +262,6 @@ fn without(words: &str, secrets: &[String]) -> String {
 /// Whether debug lines are wanted. Set in a secret, as on GitHub.
 fn is_debugged(secrets: &BTreeMap<String, String>) -> bool {
     secrets.get("ACTIONS_STEP_DEBUG").is_some_and(|value| value == "true")
-}
-
-fn checks_out(steps: &[StepSpec]) -> bool {
-    steps.iter().any(|step| match &step.action {
-        Action::Native { what: Native::Checkout, .. } => true,
-        Action::Composite { steps, .. } => checks_out(steps),
-        _ => false,
-    })
 }
 
 /// The secrets of a job's repository, by name. They enter a job only here. Runs from forks get none.

@@ -17,8 +17,7 @@ use globset::{GlobBuilder, GlobMatcher};
 use rustix::fs::{FileType, OFlags};
 use sha2::{Digest, Sha256};
 use storage::artifacts::PatternBudget;
-use tokio::task::JoinSet;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 
 /// Limits of one computation. The time limit is GitHub's.
 const BOUNDS: Bounds = Bounds { files: 100_000, bytes: 64 << 30, time: Duration::from_secs(120) };
@@ -36,36 +35,21 @@ struct Bounds {
     time: Duration,
 }
 
-/// The patterns and their result.
-pub(super) type Hash = (Vec<String>, Result<String, String>);
-
-/// The running computation, if any. Dropping this cancels it.
-#[derive(Default)]
-pub(super) struct Hashing {
-    patterns: Vec<String>,
-    tasks: JoinSet<Result<String, String>>,
-    stop: Option<DropGuard>,
+/// Hashes files of a workspace, which the job sees at `seen`. Blocking.
+pub(super) fn hash_files(
+    workspace: &Path,
+    seen: &Path,
+    patterns: &[String],
+    stop: &CancellationToken,
+) -> Result<String, String> {
+    of((workspace, seen), patterns, BOUNDS, stop)
 }
 
-impl Hashing {
-    pub(super) fn is_idle(&self) -> bool {
-        self.tasks.is_empty()
-    }
-
-    /// Starts to hash files of a workspace, which the job sees at `seen`.
-    pub(super) fn begin(&mut self, workspace: PathBuf, seen: PathBuf, patterns: Vec<String>) {
-        let stop = CancellationToken::new();
-        self.stop = Some(stop.clone().drop_guard());
-        self.patterns.clone_from(&patterns);
-        self.tasks.spawn_blocking(move || of((&workspace, &seen), &patterns, BOUNDS, &stop));
-    }
-
-    /// Waits for the result. None if nothing is running.
-    pub(super) async fn next(&mut self) -> Option<Hash> {
-        let hash = self.tasks.join_next().await?;
-        let panicked = |_| Err("the node's part of hashFiles panicked (see the node's log)".to_owned());
-        Some((std::mem::take(&mut self.patterns), hash.unwrap_or_else(panicked)))
-    }
+/// Reads a regular file of at most `limit` bytes in a workspace, through links that stay in it. Blocking.
+pub(super) fn read_linked(workspace: &Path, seen: &Path, path: &Path, limit: u64) -> Option<Vec<u8>> {
+    let (root, mut bytes) = (trees::open_root(workspace).ok()?, Vec::new());
+    let file = open(root.as_fd(), &links::real(root.as_fd(), path, seen)?).ok()?;
+    (file.take(limit + 1).read_to_end(&mut bytes).ok()? as u64 <= limit).then_some(bytes)
 }
 
 struct Pattern {
@@ -273,17 +257,6 @@ mod tests {
                 .is_err_and(|e| e.to_string().contains("no longer a regular file"))
         );
         Ok(())
-    }
-
-    #[tokio::test]
-    async fn hash_is_returned_with_its_patterns() {
-        let mut hashing = Hashing::default();
-        assert!(hashing.is_idle() && hashing.next().await.is_none());
-        hashing.begin(PathBuf::from("/nowhere"), PathBuf::from("/workspace"), vec!["x".to_owned()]);
-        let (patterns, hash) = hashing.next().await.unwrap_or_else(|| (Vec::new(), Ok(String::new())));
-        assert_eq!(patterns, ["x"]);
-        assert!(hash.is_err_and(|why| why.contains("the workspace")));
-        assert!(hashing.is_idle());
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! and the node's own notes.
 //!
 //! The same events in the same order always give the same result, so that a restarted node can continue.
-//! Pure. Must not depend on how orders reach the init, or on the workspace: it asks for file hashes
-//! ([`Lead::asked`]) and gets them as events.
+//! Pure. Must not depend on how orders reach the init, or on the workspace: it asks for file hashes and
+//! actions ([`Lead::asked`]) and gets them as events.
 
 use std::cell::RefCell;
 
@@ -11,7 +11,9 @@ use domain::{Annotation, Artifact, Outcome, StepResult, Timestamp};
 use init::wire::{self, FrameKind};
 use serde::{Deserialize, Serialize};
 use workflow::expression::{Environment, Status, Value};
-use workflow::steps::{Answer, Course, End, Given, Next, Note, Order, Over, Post, What, Written};
+use workflow::steps::{
+    Answer, Course, End, Found, Given, Mode, Next, Note, Order, Over, Post, Wanted, What, Written,
+};
 
 use super::native::{DockerDone, NativeDone};
 use crate::runner::work::Told;
@@ -41,6 +43,16 @@ pub(super) enum Noted {
     Answer(u32, Result<Did, String>),
     /// Total time for which the job was paused, in milliseconds. Written just before it resumes.
     Paused(u64),
+    /// The action of this step. Only for runs of the third release.
+    Action(Vec<usize>, Found),
+}
+
+/// What the course must know to continue.
+#[derive(Debug, Clone)]
+pub(super) enum Question {
+    /// The result of `hashFiles` for these patterns.
+    Hash(Vec<String>),
+    Action(Wanted),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -86,10 +98,11 @@ pub(super) struct Lead {
     written: [Vec<u8>; 5],
     /// Results of `hashFiles` that the course needs to continue.
     hashes: Hashes,
-    /// Patterns that must be hashed before the course can continue.
-    asked: Option<Vec<String>>,
+    asked: Option<Question>,
     /// Time of the last frame.
     at: Timestamp,
+    /// The background step that the last frame was about, and when that really happened.
+    joined: Option<(u16, Timestamp)>,
     /// Total paused time up to the last frame.
     paused_ms: u64,
     /// What was told does not fit to what was ordered.
@@ -118,13 +131,13 @@ impl Lead {
             hashes: Hashes::new(),
             asked: None,
             at: Timestamp(0),
+            joined: None,
             paused_ms: 0,
             astray: None,
         }
     }
 
-    /// The patterns for which `hashFiles` must be computed before the job can continue.
-    pub(super) fn asked(&self) -> Option<&Vec<String>> {
+    pub(super) fn asked(&self) -> Option<&Question> {
         self.asked.as_ref()
     }
 
@@ -144,6 +157,7 @@ impl Lead {
                 Some(Noted::Answer(number, did)) => self.answer = Some((number, did)),
                 Some(Noted::Paused(ms)) => self.paused_ms = ms,
                 Some(Noted::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
+                Some(Noted::Action(step, found)) => self.course.read(step, found),
                 None => {
                     let why = "the journal was written by a later release of this node and cannot be read";
                     self.astray.get_or_insert_with(|| why.to_owned());
@@ -154,8 +168,10 @@ impl Lead {
     }
 
     fn frame(&mut self, frame: wire::Frame) {
-        self.at = Timestamp(frame.at_ms);
-        self.course.at(frame.at_ms.saturating_sub(self.paused_ms));
+        let joined = self.order.as_ref().filter(|order| matches!(order.mode, Mode::Join { .. }));
+        self.joined = joined.map(|order| (order.step, Timestamp(frame.at_ms)));
+        self.at = Timestamp(frame.at_ms.max(if joined.is_some() { self.at.0 } else { 0 }));
+        self.course.at(self.at.0.saturating_sub(self.paused_ms));
         match frame.kind {
             FrameKind::Stdout(_) | FrameKind::Stderr(_) => {}
             FrameKind::OrderStarted { order } => {
@@ -250,7 +266,7 @@ impl Lead {
     pub(super) fn advance(&mut self) -> Vec<(Timestamp, Note)> {
         if self.order.is_none() && self.end.is_none() {
             match self.next() {
-                None | Some(Next::Wait) => {}
+                None | Some(Next::Wait | Next::Read(_)) => {}
                 Some(Next::Order(order)) => (self.order, self.started) = (Some(order), false),
                 Some(Next::Done(mut end)) => {
                     end.reason = end.reason.chars().take(MAX_REASON).collect();
@@ -259,7 +275,16 @@ impl Lead {
             }
         }
         let notes = self.course.notes();
-        notes.into_iter().map(|note| (self.at, self.note(note))).collect()
+        notes.into_iter().map(|note| (self.time_of(&note), self.note(note))).collect()
+    }
+
+    fn time_of(&self, note: &Note) -> Timestamp {
+        match (note, self.joined) {
+            (Note::Started { step } | Note::Finished { step, .. }, Some((joined, at))) if *step == joined => {
+                at
+            }
+            _ => self.at,
+        }
     }
 
     /// The next order, or None while a `hashFiles` result is missing.
@@ -268,33 +293,38 @@ impl Lead {
         // Work on a copy, because a missing result means that nothing has happened yet.
         let mut course = self.course.clone();
         let next = course.next(&files);
-        self.asked = files.asked.into_inner();
+        self.asked = files.asked.into_inner().map(Question::Hash);
         if self.asked.is_some() {
             return None;
         }
         self.course = course;
-        self.hashes.clear();
+        match &next {
+            // The step's condition is evaluated again with the answer.
+            Next::Read(wanted) => self.asked = Some(Question::Action(wanted.clone())),
+            _ => self.hashes.clear(),
+        }
         Some(next)
     }
 
     /// Applies a note to the steps' results. Returns the note, or a message in its place.
     fn note(&mut self, note: Note) -> Note {
+        let at = self.time_of(&note);
         match &note {
-            Note::Said { .. } => {}
+            Note::Said { .. } | Note::Script { .. } => {}
             Note::Named { step, name } => {
                 if let Some(result) = self.told.steps.get_mut(usize::from(*step)) {
                     result.name = name.lines().next().unwrap_or_default().chars().take(MAX_NAME).collect();
                 }
             }
-            Note::Started { step } => {
+            Note::Started { step } | Note::Detached { step } => {
                 if let Some(result) = self.told.steps.get_mut(usize::from(*step)) {
-                    result.started_at = self.at;
+                    result.started_at = at;
                 }
             }
             Note::Finished { step, exit_code, signal, outcome } => {
                 if let Some(result) = self.told.steps.get_mut(usize::from(*step)) {
                     (result.exit_code, result.signal) = (*exit_code, *signal);
-                    (result.outcome, result.finished_at) = (Some(*outcome), self.at);
+                    (result.outcome, result.finished_at) = (Some(*outcome), at);
                 }
             }
             Note::Summary { step, text } => {
@@ -400,17 +430,21 @@ impl Environment for Files<'_> {
 }
 
 fn to_wire(order: &Order, files: bool) -> wire::Order {
-    let work = match &order.what {
-        What::Run { argv, script, cwd, env, path } => wire::Work::Run(wire::Run {
-            argv: argv.clone(),
-            script: script.clone().into_bytes(),
-            cwd: cwd.clone(),
-            env: env.clone(),
-            path: path.clone(),
-            files,
-            last: order.last,
-        }),
-        What::Native { .. } | What::Docker { .. } => wire::Work::Host,
+    let work = match (&order.what, order.mode) {
+        (_, Mode::Join { detached, cancel }) => wire::Work::Join { detached, cancel },
+        (What::Run { argv, script, cwd, env, path }, mode) => {
+            let run = wire::Run {
+                argv: argv.clone(),
+                script: script.clone().into_bytes(),
+                cwd: cwd.clone(),
+                env: env.clone(),
+                path: path.clone(),
+                files,
+                last: order.last,
+            };
+            if mode == Mode::Detach { wire::Work::Detach(run) } else { wire::Work::Run(run) }
+        }
+        (What::Native { .. } | What::Docker { .. }, _) => wire::Work::Host,
     };
     wire::Order { step: order.step, stopping: order.stopping, timeout_ms: order.timeout_ms, work }
 }

@@ -10,14 +10,13 @@ use super::begin::NoStart;
 use super::control::Directories;
 use super::end::{Cause, conclude};
 use super::given::Given;
-use super::hashes::Hashing;
-use super::lead::{Lead, Noted};
+use super::lead::{Lead, Question};
+use super::lookups::Lookups;
 use super::native::artifacts::{self, Upload, UploadError};
 use super::pausing::Note;
 use super::permit::Permits;
 use super::tap::{Left, Tap};
 use super::{Parts, kept, plan};
-use crate::contexts::environment::WORKSPACE;
 use crate::contexts::needs;
 use crate::runner::work::{Finished, Task};
 use containers::{Error, Lease, Mount};
@@ -55,7 +54,7 @@ pub(super) fn lease_of(task: &Task) -> Lease {
 pub(super) async fn run(parts: Arc<Parts>, task: Task) -> Finished {
     let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
     match Life::open(Arc::clone(&parts), task).await {
-        Ok((life, workspace)) => life.run(workspace).await,
+        Ok(life) => life.run().await,
         Err(finished) => {
             if adopted {
                 parts.end_container(attempt, fence).await;
@@ -66,19 +65,16 @@ pub(super) async fn run(parts: Arc<Parts>, task: Task) -> Finished {
 }
 
 impl Life {
-    /// Also returns the path at which the job sees its workspace.
-    async fn open(parts: Arc<Parts>, task: Task) -> Result<(Self, String), Finished> {
+    async fn open(parts: Arc<Parts>, task: Task) -> Result<Self, Finished> {
         let attempt = task.attempt;
         let directories = Directories::of(parts.directory(attempt));
-        let workspace = parts.seen(&directories.workspace, WORKSPACE);
         // A failure of this node's files is not the job's fault: another node may succeed.
         let trouble = |error: std::io::Error| {
             let why = format!("cannot make {}: {error}", directories.root.display());
             Finished::bare(Outcome::Lost, why)
         };
         let (state, own) = (parts.replica.state(), directories.clone());
-        let of = state.runs.get(&attempt.job.run).and_then(|run| run.repo);
-        let now = needs::variables(&state, of);
+        let now = needs::variables_of_job(&state, attempt.job);
         let kept = tokio::task::spawn_blocking(move || {
             own.make()?;
             kept::or(&own.root, kept::VARIABLES, now)
@@ -86,12 +82,12 @@ impl Life {
         let variables =
             kept.await.unwrap_or_else(|join| Err(std::io::Error::other(join))).map_err(trouble)?;
         let token = parts.token(attempt, &directories.root).await.map_err(trouble)?;
-        let input = (Arc::clone(&parts), task.slot, workspace.clone(), directories.clone());
+        let input = (Arc::clone(&parts), task.slot, directories.clone());
         // Both evaluate expressions, which can take seconds.
         let read = tokio::task::spawn_blocking(move || {
-            let (parts, slot, workspace, directories) = input;
-            let given = Given::read(&parts, attempt, slot, (&workspace, &directories), (&variables, token))?;
-            Ok((Lead::new(given.course(&workspace)), given))
+            let (parts, slot, directories) = input;
+            let given = Given::read(&parts, attempt, slot, &directories, (&variables, token))?;
+            Ok((Lead::new(given.course()), given))
         });
         let read = read.await.unwrap_or_else(|join| Err(format!("cannot prepare the job: {join}")));
         let (lead, given) = read.map_err(|why| Finished::bare(Outcome::Failed, why))?;
@@ -106,24 +102,21 @@ impl Life {
         let of_note = directories.clone();
         let note = tokio::task::spawn_blocking(move || of_note.noted_pause()).await.unwrap_or_default();
         let permits = Permits::begin(attempt, directories.clone(), lease_of(&task), note.total);
-        Ok((
-            Self {
-                parts,
-                task,
-                given,
-                directories,
-                tap,
-                permits,
-                note,
-                exposed: false,
-                published: Vec::new(),
-            },
-            workspace,
-        ))
+        Ok(Self {
+            parts,
+            task,
+            given,
+            directories,
+            tap,
+            permits,
+            note,
+            exposed: false,
+            published: Vec::new(),
+        })
     }
 
-    async fn run(mut self, workspace: String) -> Finished {
-        let (outcome, reason) = match self.begin(workspace).await {
+    async fn run(mut self) -> Finished {
+        let (outcome, reason) = match self.begin().await {
             Ok((id, still)) => {
                 faults::at(Point::Started).await;
                 let end = self.follow(&id, still).await;
@@ -186,7 +179,7 @@ impl Life {
     /// The result of an attempt whose container no longer exists.
     fn conclude_gone(&mut self, cause: Option<Cause>) -> (Outcome, String) {
         let gone = Err(Error::Gone(String::new()));
-        conclude(cause, self.said(), &gone, self.asked(), self.given.resources)
+        conclude(cause, self.said(), &gone, self.asked(), self.given.size)
     }
 
     /// Whether the job was cancelled or preempted, even if this node has not been told yet.
@@ -194,28 +187,24 @@ impl Life {
         self.parts.replica.state().must_stop(self.task.attempt.job) || self.task.cancel.is_cancelled()
     }
 
-    /// Starts to compute `hashFiles`.
-    pub(super) fn hash(&self, hashing: &mut Hashing, patterns: Vec<String>) {
-        let workspace = self.directories.workspace.clone();
-        let seen = self.parts.seen(&workspace, WORKSPACE).into();
-        hashing.begin(workspace, seen, patterns);
-    }
-
-    /// Copies the rest of the spool and answers open `hashFiles` questions.
+    /// Copies the rest of the spool and answers open questions.
     pub(super) async fn drain(&mut self) -> Result<(), Cause> {
-        let mut hashing = Hashing::default();
+        let mut lookups = Lookups::default();
         loop {
             if self.tap.pump().await.map_err(Cause::of)? {
                 continue;
             }
-            let Some(patterns) = self.tap.lead().and_then(Lead::asked).cloned() else { return Ok(()) };
-            self.hash(&mut hashing, patterns);
-            let hash = tokio::select! {
+            // Only a step could use an action, and no more steps run.
+            let asked =
+                self.tap.lead().and_then(Lead::asked).filter(|asked| matches!(asked, Question::Hash(_)));
+            let Some(asked) = asked.cloned() else { return Ok(()) };
+            self.look_up(&mut lookups, asked);
+            let answer = tokio::select! {
                 () = self.task.kill.cancelled() => None,
-                hash = hashing.next() => hash,
+                answer = lookups.next() => answer,
             };
-            let Some((patterns, hash)) = hash else { return Ok(()) };
-            self.tap.note(Noted::Hash(patterns, hash)).await.map_err(Cause::of)?;
+            let Some(answer) = answer else { return Ok(()) };
+            self.tap.note(answer).await.map_err(Cause::of)?;
         }
     }
 
@@ -262,8 +251,10 @@ impl Life {
         if upload.added().is_some() {
             return Ok(Vec::new());
         }
-        let (layout, spec) =
-            (artifacts::layout(&self.parts, &self.directories), Arc::clone(&self.given.spec));
+        let (layout, spec) = (
+            artifacts::layout(&self.parts, &self.directories, &self.given.workspace),
+            Arc::clone(&self.given.spec),
+        );
         let limits = self.parts.artifact_limits();
         let select = move || Selection::of_patterns(View::open(layout, None)?, &spec.artifacts, limits);
         let (warnings, contents) = upload.store(select.clone()).await?;

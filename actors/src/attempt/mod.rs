@@ -12,6 +12,7 @@ mod control;
 mod devices;
 mod end;
 mod engine;
+mod folders;
 mod follow;
 mod given;
 #[cfg(test)]
@@ -20,8 +21,10 @@ mod hashes;
 mod host;
 mod images;
 mod kept;
+mod late;
 mod lead;
 mod life;
+mod lookups;
 mod native;
 mod pausing;
 mod permit;
@@ -29,10 +32,12 @@ mod plan;
 mod published;
 mod services;
 mod settings;
+mod size;
 mod tap;
 mod token;
 mod toolkit;
 mod trash;
+mod workspace;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -40,7 +45,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use domain::limits::MAX_CONTENTS;
-use domain::{AttemptId, ClusterState, Contents, Event, Fence, JobId, Labels, NodeId, NodeName, RepoId, Run};
+use domain::{
+    AttemptId, ClusterState, Contents, Event, Fence, JobId, Labels, NodeId, NodeName, Policy, RepoId,
+    RepoName, Run,
+};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -97,12 +105,13 @@ pub struct Options {
 }
 
 impl Options {
-    /// The image of a job: its own, or that of its first label with an image, or the default.
-    fn image<'a>(&'a self, own: &'a str, labels: &Labels) -> &'a str {
-        if !own.is_empty() {
-            return own;
-        }
-        labels.iter().find_map(|label| self.images.get(label)).unwrap_or(&self.default_image)
+    /// The image of a job that names none. What is set for its repository or labels comes before any default, and
+    /// the queue's policy before this node's configuration. The policy is not for ad hoc jobs.
+    fn image(&self, policy: &Policy, repo: Option<&RepoName>, labels: &Labels) -> String {
+        let of_policy = repo.and_then(|repo| policy.machine(Some(repo), labels).image);
+        let of_node = || labels.iter().find_map(|label| self.images.get(label)).map(String::as_str);
+        let default = policy.machines.defaults.image.as_deref().filter(|_| repo.is_some());
+        of_policy.as_deref().or_else(of_node).or(default).unwrap_or(&self.default_image).to_owned()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use domain::{Action, JobSpec, StepSpec};
+use domain::{Action, JobSpec, LateAction, StepSpec};
 use init::wire;
 
 /// How long to wait for output after a step has ended, if a process that it left behind keeps its pipes open.
@@ -10,8 +10,11 @@ const DRAIN: Duration = Duration::from_secs(2);
 /// Maximum number of frames that the init writes for one order, without files: its own, and one for an order
 /// that it refused before.
 const EVENTS_OF_AN_ORDER: usize = 3;
-/// Maximum number of orders for one step: the step itself, and what its action does before and after all steps.
-const ORDERS_OF_A_STEP: usize = 3;
+/// Maximum number of orders for one step: the step itself, the wait for it in the background, and what its action
+/// does before and after all steps.
+const ORDERS_OF_A_STEP: usize = 4;
+/// For all steps of the actions that a job reads from its workspace.
+const LATE_STEPS: usize = 10_000;
 
 /// The settings for the whole job. `workspace` is the path that the init sees.
 pub(super) fn of(spec: &JobSpec, workspace: String, grace: Duration) -> wire::Plan {
@@ -25,7 +28,8 @@ pub(super) fn of(spec: &JobSpec, workspace: String, grace: Duration) -> wire::Pl
 
 /// Maximum number of frames, other than output and files, that an init can have reason to write.
 pub(super) fn events(spec: &JobSpec) -> usize {
-    steps(&spec.steps) * ORDERS_OF_A_STEP * EVENTS_OF_AN_ORDER + 1
+    let late = if may_have(&spec.steps, &|_| false) { LATE_STEPS } else { 0 };
+    (steps(&spec.steps) + late) * ORDERS_OF_A_STEP * EVENTS_OF_AN_ORDER + 1
 }
 
 fn steps(all: &[StepSpec]) -> usize {
@@ -34,6 +38,15 @@ fn steps(all: &[StepSpec]) -> usize {
         _ => 1,
     };
     all.iter().map(of).sum()
+}
+
+/// Whether a step has such an action. One that is read from the workspace may have any.
+pub(super) fn may_have(steps: &[StepSpec], wanted: &dyn Fn(&Action) -> bool) -> bool {
+    steps.iter().any(|step| {
+        matches!(step.late.as_deref(), Some(LateAction::InWorkspace { .. }))
+            || wanted(&step.action)
+            || matches!(&step.action, Action::Composite { steps, .. } if may_have(steps, wanted))
+    })
 }
 
 /// The longest time from a job's start to its last frame. The init enforces this itself.

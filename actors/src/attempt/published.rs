@@ -1,27 +1,35 @@
 //! Puts the actions of other repositories, and the Node.js that runs them, where the job sees them.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
-use domain::{Action, ActionSource, Outcome, Runtime, StepSpec};
+use domain::{Action, ActionSource, Event, Outcome, Runtime, StepSpec};
 use runtimes::Libc;
+use sources::{ActionRepository, CloneUrl};
+use storage::blobs::blocking;
 use tokio::time::Instant;
 
+use super::Parts;
 use super::begin::NoStart;
+use super::control::Directories;
 use super::images::ImageSource;
 use super::life::Life;
 use crate::contexts::TOOL_CACHE;
-use crate::published;
+use crate::published::{self, Published};
 use containers::Mount;
+use containers::beside::Volume;
 
 /// The path of all actions in the container.
 pub(super) const ACTIONS: &str = "/troupe/actions";
 /// The path of all versions of Node.js in the container. Each has a directory `nodeVERSION`.
 pub(super) const RUNTIMES: &str = "/troupe/runtimes";
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_secs(5);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PAUSE: Duration = Duration::from_secs(5);
 /// Only images of Alpine Linux have this file.
 const ALPINE: &str = "/etc/alpine-release";
 /// The program that loads others in images with glibc.
@@ -30,13 +38,10 @@ const GLIBC: &str = match cfg!(target_arch = "aarch64") {
     false => "/lib64/ld-linux-x86-64.so.2",
 };
 
-/// The volume for the tools that the actions of these steps install. None if no action brings a program, or if the
-/// job mounts something else there. Each slot has its own, because an action may replace a tool that another job is
-/// using.
-pub(super) fn tool_cache(steps: &[StepSpec], slot: u16, volumes: &[String]) -> Option<String> {
-    let is_taken = volumes.iter().any(|volume| volume.split(':').any(|part| part == TOOL_CACHE));
-    (!is_taken && !Needed::of(steps).node.is_empty()).then(|| format!("troupe.tools-{slot}:{TOOL_CACHE}"))
-}
+/// Actions for Node.js 20 run with the next version, as on GitHub, unless a job has this variable.
+const KEEPS_OLD_NODE: &str = "ACTIONS_ALLOW_USE_UNSECURE_NODE_VERSION";
+const OLD_NODE: u16 = 20;
+const NEW_NODE: u16 = 24;
 
 /// What the steps of a job need besides its image.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -45,30 +50,37 @@ struct Needed {
     sources: Vec<ActionSource>,
     /// Major versions.
     node: BTreeSet<u16>,
+    /// Whether a step may turn out to need more.
+    is_open: bool,
 }
 
 impl Needed {
     fn of(steps: &[StepSpec]) -> Self {
         let mut needed = Self::default();
-        needed.add(steps);
+        needed.add_steps(steps);
         needed
     }
 
-    fn add(&mut self, steps: &[StepSpec]) {
+    fn add_steps(&mut self, steps: &[StepSpec]) {
         for step in steps {
-            match &step.action {
-                Action::Composite { steps, source, .. } => {
-                    self.source((**source).as_ref());
-                    self.add(steps);
-                }
-                Action::Program(program) => {
-                    self.source(program.source.as_ref());
-                    if let Runtime::Node { version } = program.runtime {
-                        self.node.insert(version);
-                    }
-                }
-                Action::Run { .. } | Action::Native { .. } | Action::Docker { .. } => {}
+            self.is_open |= step.late.is_some();
+            self.add(&step.action);
+        }
+    }
+
+    fn add(&mut self, action: &Action) {
+        match action {
+            Action::Composite { steps, source, .. } => {
+                self.source((**source).as_ref());
+                self.add_steps(steps);
             }
+            Action::Program(program) => {
+                self.source(program.source.as_ref());
+                if let Runtime::Node { version } = program.runtime {
+                    self.node.insert(version);
+                }
+            }
+            Action::Run { .. } | Action::Native { .. } | Action::Docker { .. } | Action::Wait { .. } => {}
         }
     }
 
@@ -81,59 +93,180 @@ impl Needed {
     }
 }
 
+/// Gets actions and runtimes for one attempt, also while its container runs.
+pub(super) struct Supplier {
+    pub(super) parts: Arc<Parts>,
+    pub(super) published: Published,
+    pub(super) directories: Directories,
+    /// Where the job sees its workspace.
+    pub(super) workspace: String,
+    event: Arc<Event>,
+    image: String,
+    keeps_old_node: bool,
+}
+
 impl Life {
+    pub(super) fn supplier(&self) -> Supplier {
+        let spec = &self.given.spec;
+        let mut env = spec.env.iter().chain(spec.steps.iter().flat_map(|step| &step.env));
+        Supplier {
+            parts: Arc::clone(&self.parts),
+            published: self.parts.published.get_or_init(Published::none).clone(),
+            directories: self.directories.clone(),
+            workspace: self.given.workspace.path.clone(),
+            event: Arc::clone(&self.given.event),
+            image: self.given.image.clone(),
+            keeps_old_node: env
+                .any(|(name, value)| name == KEEPS_OLD_NODE && value.eq_ignore_ascii_case("true")),
+        }
+    }
+
+    /// The volume for the tools that actions install. None if no action brings a program, or if the job mounts
+    /// something else there. Each slot has its own, because an action may replace a tool that another job is using. So
+    /// has each image, because a volume is filled from the image only once.
+    pub(super) async fn tool_cache(&self, image: ImageSource<'_>) -> Result<Option<Volume>, NoStart> {
+        let is_taken = self.given.containers.extras.volumes.iter().any(|volume| volume.path == TOOL_CACHE);
+        let repo =
+            self.given.tools_of.filter(|_| !is_taken && !Needed::of(&self.given.spec.steps).node.is_empty());
+        let Some((repo, beside)) = repo.zip(self.parts.executor.beside()) else { return Ok(None) };
+        let id = self.patiently(|| image.pull_again_for(|| beside.image_id(image.name))).await?;
+        let name = format!("troupe.tools-{}-{:.12}", self.task.slot, id.trim_start_matches("sha256:"));
+        Ok(Some(Volume { name: Some((repo, name)), path: TOOL_CACHE.to_owned(), read_only: false }))
+    }
+
     /// Fetches the actions that the job uses, and the Node.js that they need. Returns what the container must
-    /// see of it. `image` is that of the job.
-    pub(super) async fn bring_actions(&self, image: ImageSource<'_>) -> Result<Vec<Mount>, NoStart> {
+    /// see of it, and lines for the log. `image` is that of the job.
+    pub(super) async fn bring_actions(
+        &self,
+        image: ImageSource<'_>,
+    ) -> Result<(Vec<Mount>, Vec<String>), NoStart> {
         let needed = Needed::of(&self.given.spec.steps);
         if needed == Needed::default() {
-            return Ok(Vec::new());
+            return Ok(Default::default());
         }
         // Another node may have what this one cannot get.
         let lost = |why: String| NoStart::Ended(Outcome::Lost, why);
-        let published = self.parts.published.get();
-        let published =
-            published.ok_or_else(|| lost("this node is not configured for actions".to_owned()))?;
-        let actions = &self.directories.actions;
-        make(actions).await.map_err(lost)?;
+        let (supplier, Directories { actions, runtimes, .. }) = (self.supplier(), &self.directories);
+        make(actions).await.and(make(runtimes).await).map_err(lost)?;
         let mut mounts = vec![Mount::writable(actions.clone(), ACTIONS)];
-        let shared = published::shared(&self.parts.replica.state(), &self.parts.mirrors, &self.given.event);
         for source in &needed.sources {
-            let failed = |why: String| format!("cannot fetch the action {}: {why}", source.place());
-            let repository = published.rules.used(source, &shared).map_err(|why| lost(failed(why)))?;
-            let to = actions.join(source.directory());
+            let (repository, to) =
+                (supplier.repository(source).map_err(lost)?, actions.join(source.directory()));
             let extract = || async {
                 match self.parts.mirrors.extract_action(&repository, &source.commit, &to, None).await {
                     Err(error @ sources::Error::NoSuchCommit { .. }) => {
-                        Err(NoStart::Ended(Outcome::Failed, failed(error.to_string())))
+                        Err(NoStart::Ended(Outcome::Failed, unfetched(source, error)))
                     }
-                    done => Ok(done.map_err(|error| failed(error.to_string()))),
+                    done => Ok(done.map_err(|error| unfetched(source, error))),
                 }
             };
             again(extract).await?;
         }
+        let (has_mounts, mut lines) = (self.parts.executor.beside().is_some(), Vec::new());
+        mounts.extend(has_mounts.then(|| Mount::readable(runtimes.clone(), RUNTIMES)));
         for version in needed.node {
-            let libc = self.libc_of(image).await?;
-            let get = || async {
-                Ok(published.runtimes.node(version, libc).await.map_err(|error| error.to_string()))
-            };
-            let runtime = again(get).await?;
-            let (name, runtimes) = (format!("node{version}"), self.directories.runtimes.clone());
-            link(&runtimes, &name, &runtime).await.map_err(lost)?;
-            mounts.push(Mount::readable(runtime, format!("{RUNTIMES}/{name}")));
+            let libc = self.patiently(|| image.pull_again_for(|| supplier.libc())).await?;
+            let (runtime, why_old) = again(|| async { Ok(supplier.node(version, libc).await) }).await?;
+            lines.extend(why_old.map(|why| {
+                format!("actions run with Node.js {OLD_NODE}, where GitHub uses {NEW_NODE}: {why}")
+            }));
+            let name = format!("node{version}");
+            if has_mounts {
+                make(&runtimes.join(&name)).await.map_err(lost)?;
+                mounts.push(Mount::readable(runtime, format!("{RUNTIMES}/{name}")));
+            } else {
+                supplier.place(runtime, &name).await.map_err(lost)?;
+            }
         }
-        Ok(mounts)
+        Ok((mounts, lines))
+    }
+}
+
+impl Supplier {
+    /// The private repositories whose actions the job may use.
+    pub(super) fn shared(&self) -> Vec<CloneUrl> {
+        published::shared(&self.parts.replica.state(), &self.parts.mirrors, &self.event)
     }
 
-    async fn libc_of(&self, image: ImageSource<'_>) -> Result<Libc, NoStart> {
+    fn repository(&self, source: &ActionSource) -> Result<ActionRepository, String> {
+        self.published.rules.used(source, &self.shared()).map_err(|why| unfetched(source, why))
+    }
+
+    /// Puts what an action needs where the running container sees it.
+    pub(super) async fn add(&self, action: &Action) -> Result<(), String> {
+        let (mut needed, Directories { actions, runtimes, staging, .. }) =
+            (Needed::default(), &self.directories);
+        needed.add(action);
+        for source in &needed.sources {
+            let directory = source.directory();
+            // A step in the background may be using it.
+            if tokio::fs::symlink_metadata(actions.join(&directory)).await.is_err() {
+                let (repository, staging) = (self.repository(source)?, staging.join("action"));
+                let added = self.parts.mirrors.add_action(
+                    &repository,
+                    &source.commit,
+                    &staging,
+                    (actions, &directory),
+                );
+                added.await.map_err(|error| unfetched(source, error))?;
+            }
+        }
+        for version in needed.node {
+            let name = format!("node{version}");
+            if tokio::fs::symlink_metadata(runtimes.join(&name)).await.is_err() {
+                let libc = self.libc().await.map_err(|error| error.to_string())?;
+                self.place(self.node(version, libc).await?.0, &name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The runtime for actions of this version, and why it is older than on GitHub, if it is.
+    async fn node(&self, version: u16, libc: Libc) -> Result<(PathBuf, Option<String>), String> {
+        let runtimes = &self.published.runtimes;
+        let mut why_old = None;
+        if version == OLD_NODE && !self.keeps_old_node {
+            // A download may take long to fail where the administrator provides the runtimes.
+            if runtimes.is_provided(OLD_NODE, libc).await && !runtimes.is_provided(NEW_NODE, libc).await {
+                why_old = Some(format!("`actions.node_directory` has only version {OLD_NODE}"));
+            } else {
+                match runtimes.node(NEW_NODE, libc).await {
+                    Ok(runtime) => return Ok((runtime, None)),
+                    Err(error) => why_old = Some(error.to_string()),
+                }
+            }
+        }
+        match runtimes.node(version, libc).await {
+            Ok(runtime) => Ok((runtime, why_old)),
+            Err(error) => Err(why_old.unwrap_or_else(|| error.to_string())),
+        }
+    }
+
+    /// Makes a runtime appear without a mount of its own: for plain processes, and in a container that already runs.
+    async fn place(&self, runtime: PathBuf, name: &str) -> Result<(), String> {
+        let (at, is_plain) = (self.directories.runtimes.join(name), self.parts.executor.beside().is_none());
+        let (staged, to) = (self.directories.staging.join(name), at.clone());
+        let placed = blocking(move || match is_plain {
+            true => symlink(runtime, to),
+            false => trees::remove_tree(&staged)
+                .and_then(|()| duplicate(&runtime, &staged))
+                .and_then(|()| fs::rename(staged, to)),
+        });
+        placed.await.map_err(|error| format!("cannot make {}: {error}", at.display()))
+    }
+
+    async fn libc(&self) -> Result<Libc, containers::Error> {
         let Some(beside) = self.parts.executor.beside() else { return Ok(Libc::Glibc) };
         let musl = format!("/lib/ld-musl-{}.so.1", std::env::consts::ARCH);
-        let has =
-            |path| self.patiently(move || image.pull_again_for(move || beside.image_has(image.name, path)));
+        let has = |path| beside.image_has(&self.image, path);
         // Either may be there as a package of an image with the other.
         let is_musl = has(ALPINE).await? || has(&musl).await? && !has(GLIBC).await?;
         Ok(if is_musl { Libc::Musl } else { Libc::Glibc })
     }
+}
+
+fn unfetched(source: &ActionSource, why: impl std::fmt::Display) -> String {
+    format!("cannot fetch the action {}: {why}", source.place())
 }
 
 /// Repeats what failed for a reason that may go away. The job is lost after a minute: another node may succeed.
@@ -157,14 +290,19 @@ async fn make(directory: &Path) -> Result<(), String> {
     made.map_err(|error| format!("cannot make {}: {error}", directory.display()))
 }
 
-/// Lets jobs that run as plain processes find the runtime, too.
-async fn link(runtimes: &Path, name: &str, to: &Path) -> Result<(), String> {
-    make(runtimes).await?;
-    let at: PathBuf = runtimes.join(name);
-    match tokio::fs::symlink(to, &at).await {
-        Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
-            Err(format!("cannot make {}: {error}", at.display()))
+/// Copies a tree that no job can change, with hard links where the file system allows them. Blocking.
+fn duplicate(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (kind, from, to) = (entry.file_type()?, entry.path(), to.join(entry.file_name()));
+        if kind.is_dir() {
+            duplicate(&from, &to)?;
+        } else if kind.is_symlink() {
+            symlink(fs::read_link(from)?, to)?;
+        } else if fs::hard_link(&from, &to).is_err() {
+            fs::copy(from, to)?;
         }
-        _ => Ok(()),
     }
+    Ok(())
 }

@@ -9,15 +9,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Action, AttemptId, Container, Fence, Outcome, RepoId, Resources, Runtime, Service, StepSpec};
+use domain::{Action, AttemptId, Container, Fence, Outcome, RepoId, Resources, Runtime, Service};
 use tokio::time::Instant;
 use workflow::expression::Value;
 
 use super::Parts;
 use super::begin::NoStart;
 use super::engine::OwnEngine;
+use super::folders::Folder;
 use super::images::ImageSource;
 use super::life::{Life, lease_of};
+use super::plan;
+use super::size::Size;
+use super::workspace::Workspace;
 use containers::beside::{Called, ServicePort, Standing, Volume, service_name};
 use containers::{Beside, BesideSpec, ContainerId, Error, Extras, Part, options, shares};
 
@@ -34,6 +38,8 @@ const LAST_BYTES: usize = 64 * 1024;
 pub(super) struct JobContainers {
     /// Extras of the job's own container.
     pub(super) extras: Extras,
+    /// Where the job's own container also sees the workspace.
+    pub(super) folders: Vec<Folder>,
     /// Resources of the job's own container, without the services' share.
     pub(super) resources: Resources,
     /// Credentials for the image of the job's own container.
@@ -51,6 +57,7 @@ struct ServiceContainer {
     name: String,
     container: Container,
     extras: Extras,
+    folders: Vec<Folder>,
     resources: Resources,
     /// Each port with the port at which it is reachable on the job's `localhost`.
     ports: Vec<(ServicePort, u16)>,
@@ -62,22 +69,40 @@ impl JobContainers {
     pub(super) fn of(
         own: &Container,
         services: &[Service],
-        job: Resources,
+        (size, workspace): (Size, &Workspace),
         (repo, has_engine): (Option<RepoId>, bool),
     ) -> Result<Self, String> {
         let named = |what: &str, error: Error| format!("{what}: {error}");
-        let mut extras = read(own, repo).map_err(|e| named("container", e))?;
         let services: Vec<_> =
             services.iter().filter(|service| !service.container.image.is_empty()).collect();
+        // Together, the containers of a job must weigh no more than it has reserved.
+        let count = 1 + services.len() as u32 + u32::from(has_engine);
+        let (job, weight) =
+            (size.limits, Some(size.reserved_cpu_millis / count).filter(|weight| *weight > 0));
+        let read = |container: &Container, is_service| {
+            let mut container = container.clone();
+            let folders = Folder::take(&mut container, workspace, is_service)?;
+            Ok((Extras { cpu_weight_millis: weight, ..read(&container, repo)? }, folders))
+        };
+        let (mut extras, folders) = read(own, false).map_err(|e| named("container", e))?;
         let mut local_ports = LocalPorts::of(&services);
         let mut all = Vec::new();
         for Service { name, container } in services {
             let what = format!("services.{name}");
             let name = service_name(name).map_err(|e| named(&what, e))?;
-            let extras = read(container, repo).map_err(|e| named(&what, e))?;
+            let (extras, folders) = read(container, true).map_err(|e| named(&what, e))?;
             let ports = local_ports.assign(container).map_err(|e| named(&what, e))?;
-            all.push(ServiceContainer { name, container: container.clone(), extras, resources: job, ports });
+            all.push(ServiceContainer {
+                name,
+                container: container.clone(),
+                extras,
+                folders,
+                resources: job,
+                ports,
+            });
         }
+        Folder::check(&Vec::from_iter(all.iter().flat_map(|one| &one.folders)))
+            .map_err(|e| named("services", e))?;
         let mut memory: Vec<_> = all.iter().map(|one| one.extras.options.memory).collect();
         memory.extend(has_engine.then_some(None));
         let (resources, mut shares) = shares::shares(job, &memory).map_err(|e| named("services", e))?;
@@ -87,7 +112,7 @@ impl JobContainers {
             one.resources = share;
         }
         let (credentials, is_on_host) = (credentials(own), own.image.is_empty());
-        Ok(Self { extras, resources, credentials, engine, services: all, is_on_host })
+        Ok(Self { extras, folders, resources, credentials, engine, services: all, is_on_host })
     }
 
     /// The credentials of a service that uses this image, if there are any.
@@ -114,6 +139,10 @@ impl JobContainers {
             ("container", Value::object(container(called(&Part::Job)))),
             ("services", Value::object(self.services.iter().map(service))),
         ])
+    }
+
+    pub(super) fn folders_of_services(&self) -> Vec<Folder> {
+        self.services.iter().flat_map(|service| service.folders.clone()).collect()
     }
 
     pub(super) fn has_services(&self) -> bool {
@@ -166,16 +195,14 @@ fn credentials(container: &Container) -> Option<(String, String)> {
 impl Life {
     /// Whether the attempt may have containers besides the job's own.
     pub(super) fn has_other_containers(&self) -> bool {
-        fn holds(steps: &[StepSpec]) -> bool {
-            steps.iter().any(|step| match &step.action {
-                Action::Docker { .. } => true,
-                Action::Program(program) => matches!(program.runtime, Runtime::Container { .. }),
-                Action::Composite { steps, .. } => holds(steps),
-                _ => false,
-            })
-        }
+        let is_container = |action: &Action| match action {
+            Action::Program(program) => matches!(program.runtime, Runtime::Container { .. }),
+            other => matches!(other, Action::Docker { .. }),
+        };
         let containers = &self.given.containers;
-        containers.has_services() || containers.engine.is_some() || holds(&self.given.spec.steps)
+        containers.has_services()
+            || containers.engine.is_some()
+            || plan::may_have(&self.given.spec.steps, &is_container)
     }
 
     /// Starts the services and waits until they are healthy, at most until the deadline.
@@ -265,7 +292,7 @@ impl Life {
             part: Part::Service(one.name.clone()),
             image: image.clone(),
             permit: self.directories.permit.clone(),
-            mounts: Vec::new(),
+            mounts: one.folders.iter().map(|folder| folder.mount(&self.directories)).collect(),
             workdir: None,
             env: env.clone(),
             entrypoint: words(entrypoint)?,
@@ -339,18 +366,22 @@ mod tests {
 
     #[test]
     fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), String> {
+        const SIZE: Size = Size { limits: JOB, reserved_cpu_millis: 1000, is_unsized: false };
+        let workspace = Workspace { path: "/w".to_owned(), mounts: Vec::new() };
         let own = Container {
             volumes: vec!["data:/data".to_owned()],
             credentials: ("me".to_owned(), "secret".to_owned()),
             ..Container::default()
         };
         let services = [service("db", "postgres", "--memory 30m"), service("none", "", "--privileged")];
-        let found = JobContainers::of(&own, &services, JOB, (Some(RepoId(1)), false))?;
+        let found = JobContainers::of(&own, &services, (SIZE, &workspace), (Some(RepoId(1)), false))?;
         assert!(found.has_services() && found.services.len() == 1, "one without an image is none");
         assert_eq!((found.resources.memory_mib, found.services[0].resources.memory_mib), (70, 30));
         assert_eq!((found.extras.volumes.len(), found.credentials.is_some()), (1, true));
         let bad = |service: Service| {
-            JobContainers::of(&Container::default(), &[service], JOB, (None, false)).err().unwrap_or_default()
+            JobContainers::of(&Container::default(), &[service], (SIZE, &workspace), (None, false))
+                .err()
+                .unwrap_or_default()
         };
         let of_ports =
             Container { image: "x".to_owned(), ports: vec!["x".to_owned()], ..Container::default() };
@@ -370,13 +401,28 @@ mod tests {
         };
         let two =
             [with_ports("a", &["5432", "8080:80"]), with_ports("b", &["5432:5432", "8080:80", "53/udp"])];
-        let found = JobContainers::of(&Container::default(), &two, JOB, (None, false))?;
+        let found = JobContainers::of(&Container::default(), &two, (SIZE, &workspace), (None, false))?;
         let at =
             |n: usize| found.services[n].ports.iter().map(|(port, at)| (port.own, *at)).collect::<Vec<_>>();
         assert_eq!((at(0), at(1)), (vec![(5432, 5433), (80, 8080)], vec![(5432, 5432), (80, 80), (53, 53)]));
+        let mounting = |volumes: &[&str]| {
+            let mut service = service("db", "x", "");
+            service.container.volumes = volumes.iter().map(|volume| (*volume).to_owned()).collect();
+            service
+        };
+        assert_eq!(bad(mounting(&["/w/a:/a", "/w/b/./c:/b:ro", "/w/b/c/d:/d"])), "");
+        assert!(
+            bad(mounting(&["/w/a:/a", "/w/a/b:/b"])).contains("another folder that a service can change")
+        );
+        assert!(bad(mounting(&["/w/../etc:/a"])).contains("directories of the host cannot be mounted"));
+        assert!(bad(mounting(&["/w/a:/troupe"])).contains("nothing can be mounted there"));
+        let part =
+            JobContainers::of(&mounting(&["/w/a:/a"]).container, &[], (SIZE, &workspace), (None, false));
+        assert!(part.is_err_and(|why| why.contains("only services")));
         let own = Container { options: "--pid host".to_owned(), ..Container::default() };
         assert!(
-            JobContainers::of(&own, &[], JOB, (None, false)).is_err_and(|why| why.starts_with("container: "))
+            JobContainers::of(&own, &[], (SIZE, &workspace), (None, false))
+                .is_err_and(|why| why.starts_with("container: "))
         );
         Ok(())
     }

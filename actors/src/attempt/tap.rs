@@ -31,6 +31,8 @@ struct Inner {
     lead: Lead,
     /// Number of notes about steps that the log has.
     said: usize,
+    /// Whether the events are those from before a restart.
+    is_replaying: bool,
 }
 
 /// Results of an attempt.
@@ -74,12 +76,22 @@ impl Inner {
                 self.lead.unnamed(*step);
             }
         }
-        let mut words = String::new();
+        let (mut words, mut last_step) = (String::new(), 0);
         for (at, note) in notes {
             let (step, content) = match note {
-                Note::Summary { .. } | Note::Named { .. } => continue,
+                Note::Summary { .. } | Note::Named { .. } | Note::Detached { .. } => continue,
+                Note::Script { step, text } => {
+                    if !self.is_replaying {
+                        // Masked before it gets its margin, because a secret may span lines.
+                        let lines = self.copier.masked(text.trim_end());
+                        let shown: String = lines.lines().flat_map(|line| ["  $ ", line, "\n"]).collect();
+                        self.copier.say(at, step, &shown, None)?;
+                    }
+                    continue;
+                }
                 Note::Said { step, words: more } => {
                     words.extend(["troupe: ", &more, "\n"]);
+                    last_step = step;
                     (step, None)
                 }
                 Note::Started { step } => (step, Some(Content::StepStarted)),
@@ -96,8 +108,8 @@ impl Inner {
             self.said += 1;
             words.clear();
         }
-        if !words.is_empty() {
-            self.copier.say(clock::now(), 0, &words, None)?;
+        if !words.is_empty() && !self.is_replaying {
+            self.copier.say(clock::now(), last_step, &words, None)?;
         }
         Ok(())
     }
@@ -126,9 +138,10 @@ impl Tap {
             let mut seen = Vec::new();
             let copier =
                 store.copier(attempt, &spool, events, listening.as_ref(), &mut |event| seen.push(event))?;
-            let mut inner = Box::new(Inner { copier, lead, said: 0 });
+            let mut inner = Box::new(Inner { copier, lead, said: 0, is_replaying: !seen.is_empty() });
             inner.advance()?;
             inner.take(seen)?;
+            inner.is_replaying = false;
             // Check this only here. Later, a mismatch can only come from data that the job itself wrote into
             // its spool.
             match inner.lead.astray() {

@@ -9,7 +9,7 @@ use domain::JobSpec;
 use super::Facts;
 use crate::contexts;
 
-/// The workspace's path inside the container.
+/// A path of the workspace in every job's container.
 pub const WORKSPACE: &str = "/workspace";
 /// Values of the context `github` that are also environment variables. The context has them in lower case.
 const DOCUMENTED: [&str; 27] = [
@@ -71,6 +71,9 @@ pub fn facts(facts: Facts<'_>) -> BTreeMap<String, String> {
             environment.insert(format!("GITHUB_{name}"), value);
         }
     }
+    // Programs compare it with the ids in the API's answers, so it is never GitHub's number.
+    let run = facts.first.map_or(facts.attempt.job.run, |first| first.id);
+    environment.insert("CI_RUN_ID".to_owned(), run.to_string());
     let runner = contexts::runner(&facts);
     let runner = runner.iter().map(|(name, value)| (name.to_ascii_uppercase(), value.as_text().to_string()));
     environment.extend(runner.map(|(name, value)| (format!("RUNNER_{name}"), value)));
@@ -106,6 +109,7 @@ mod tests {
             event: event.into(),
             jobs: 1,
             error: None,
+            is_like_github: false.into(),
         };
         let run = Run {
             kind: kind.into(),

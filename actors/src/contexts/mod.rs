@@ -24,7 +24,7 @@ pub const TOOL_CACHE: &str = "/opt/hostedtoolcache";
 #[derive(Debug, Clone, Copy)]
 pub struct Facts<'a> {
     pub run: &'a Run,
-    /// Set for a partial rerun.
+    /// Set for a rerun.
     pub first: Option<&'a FirstRun>,
     /// The job's key in its workflow file.
     pub job: &'a str,
@@ -48,7 +48,7 @@ pub fn known(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>
     contexts::Facts {
         repository: repo.map(urls::repository).unwrap_or_default(),
         workflow: run.name.to_string(),
-        run_id: first.map_or(id, |first| first.id).to_string(),
+        run_id: run.github_id(id, first),
         run_number: first.map_or(run.number_of_workflow(), |first| first.number),
         run_attempt: 1 + first.map_or(0, |first| first.attempts),
         path: run.path.to_string(),
@@ -218,6 +218,7 @@ pub fn github(facts: &Facts<'_>) -> Object {
 
 pub fn runner(facts: &Facts<'_>) -> Object {
     let mut runner = Object::default();
+    let parent = facts.workspace.rsplit_once('/').map_or("", |(parent, _)| parent);
     for (name, value) in [
         ("arch", arch()),
         ("environment", "self-hosted"),
@@ -225,6 +226,7 @@ pub fn runner(facts: &Facts<'_>) -> Object {
         ("os", "Linux"),
         ("temp", facts.temp),
         ("tool_cache", TOOL_CACHE),
+        ("workspace", if parent.is_empty() { "/" } else { parent }),
     ] {
         runner.insert(name, Value::text(value));
     }

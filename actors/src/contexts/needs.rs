@@ -2,7 +2,7 @@
 //! replicated state, and evaluates in a second step, which needs no state.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{ClusterState, Event, GroupSpec, Job, JobForm, JobId, Outcome, RepoId, Variables, limits};
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,16 @@ enum Outputs {
 pub fn variables(state: &ClusterState, repo: Option<RepoId>) -> Vec<(String, String)> {
     let of = repo.into_iter().flat_map(|repo| state.variables_of(repo));
     of.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+/// The variables that a job sees: those of its environment override those of its repository.
+#[must_use]
+pub fn variables_of_job(state: &ClusterState, id: JobId) -> Vec<(String, String)> {
+    let repo = state.runs.get(&id.run).and_then(|run| run.repo);
+    let environment = repo.zip(state.jobs.get(&id).and_then(|job| job.environment.as_deref()));
+    let own = environment.into_iter().flat_map(|(repo, name)| state.variables_of_environment(repo, name));
+    let own = own.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    variables(state, repo).into_iter().chain(own).collect::<BTreeMap<_, _>>().into_iter().collect()
 }
 
 /// The context `needs` of a job.

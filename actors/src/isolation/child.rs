@@ -28,6 +28,7 @@ pub fn serve() -> io::Result<()> {
         AnyTask::ReadTriggers(task) => perform(*task),
         AnyTask::FillInputs(task) => perform(*task),
         AnyTask::Decide(task) => perform(*task),
+        AnyTask::ReadAction(task) => perform(*task),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{Event, NewRun, Release, Triggers, Undecided, Verdict};
+use domain::{Action, Event, LateAction, NewRun, Release, Triggers, Undecided, Variables, Verdict};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use workflow::contexts::Facts;
@@ -42,6 +42,7 @@ pub(crate) enum AnyTask {
     ReadTriggers(Box<ReadTriggers>),
     FillInputs(Box<FillInputs>),
     Decide(Box<Decide>),
+    ReadAction(Box<ReadAction>),
 }
 
 macro_rules! any_task {
@@ -54,7 +55,7 @@ macro_rules! any_task {
     };
 }
 
-any_task!(Expand, ReadTriggers, FillInputs, Decide);
+any_task!(Expand, ReadTriggers, FillInputs, Decide, ReadAction);
 
 /// Creates the runs of an event.
 #[derive(Clone, Serialize, Deserialize)]
@@ -75,7 +76,19 @@ impl Task for Expand {
         let occasion =
             Occasion { event, only_path, facts, files: repository, changed: &|| repository.changed() };
         let runs = workflow::expand(files, &occasion, &mut Mint { release: *release });
-        runs.into_iter().map(|run| run.for_release(*release)).collect()
+        // Before release 0.3, one large run would make the command for all of them too large.
+        let most = domain::limits::spec_bytes(*release);
+        let small_enough = |run: NewRun| match run.specs.iter().map(|spec| spec.0.len()).sum::<usize>() {
+            bytes if bytes > most => {
+                let why = format!(
+                    "{}: the run takes {bytes} bytes, the limit is {most} until all nodes have release 0.3",
+                    run.path
+                );
+                NewRun::failed(run.id, run.path, why)
+            }
+            _ => run,
+        };
+        runs.into_iter().map(|run| small_enough(run).for_release(*release)).collect()
     }
 }
 
@@ -137,5 +150,20 @@ impl Task for Decide {
         let before = &Before { jobs, cancelled: *cancelled };
         let asked = Asked { undecided, key, contexts, event, facts, before, needs: &needs };
         workflow::decide(&asked, &Mint { release: *release }).for_release(*release)
+    }
+}
+
+/// Reads the action of a step that a running job has reached.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadAction {
+    pub late: LateAction,
+    pub inputs: Variables,
+}
+
+impl Task for ReadAction {
+    type Output = Result<Action, String>;
+
+    fn perform(self, repository: &dyn Repository) -> Self::Output {
+        workflow::late_action(&self.late, &self.inputs, repository)
     }
 }

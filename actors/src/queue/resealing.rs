@@ -160,6 +160,7 @@ mod tests {
             shares_actions: false.into(),
             public_badges: false.into(),
             over: None,
+            checks: Default::default(),
         };
         let secret = |name: &str, value| Command::PutSecret { repo: RepoId(1), name: name.to_owned(), value };
         let odd = seal(Purpose::Jobs("OTHER"), "x")?;

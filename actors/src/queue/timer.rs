@@ -1,4 +1,5 @@
-//! Starts scheduled workflows, and ends the backoff of jobs that wait for a retry.
+//! Starts scheduled workflows, ends the backoff of jobs that wait for a retry, and gives up jobs whose labels no node
+//! has.
 //!
 //! A scheduled time is accepted by the log entry that advances its schedule, so each time starts the workflow
 //! once, whoever leads. If several times were missed (no quorum or no leader), only the last one is made up
@@ -11,9 +12,12 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use chrono_tz::Tz;
 use croner::Cron;
-use domain::{ClusterState, Command, DeliveryId, Effect, JobId, Reply, RepoId, Schedule, Timestamp};
+use domain::{
+    ClusterState, Command, DeliveryId, Effect, ExpireJobs, JobId, Reply, RepoId, Schedule, Timestamp,
+};
 use ractor::ActorProcessingErr;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
@@ -46,7 +50,7 @@ struct Look {
 
 pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut effects = shared.replica.effects();
-    let mut told = BTreeSet::new();
+    let (mut told, mut swept) = (BTreeSet::new(), None);
     loop {
         let state = shared.replica.state();
         let now = clock::now();
@@ -82,6 +86,12 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
                 Some(Err(error)) => tracing::debug!(%job, %error, "failed to retry a job; trying again"),
             }
         }
+        if swept.is_none_or(|at: Instant| at.elapsed() >= MAX_SLEEP) {
+            swept = Some(Instant::now());
+            if stop.run_until_cancelled(expire_jobs(&shared, now)).await.is_none() {
+                return Ok(());
+            }
+        }
         let next = [next, waits.1].into_iter().flatten().min();
         let wait = next.map_or(MAX_SLEEP, |next| {
             Duration::from_millis(next.0.saturating_sub(clock::now().0)).min(MAX_SLEEP)
@@ -94,6 +104,17 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
             effect = woken(&mut effects) => effect?,
             () = tokio::time::sleep(wait) => {}
         }
+    }
+}
+
+async fn expire_jobs(shared: &Shared, now: Timestamp) {
+    let state = shared.replica.state();
+    // The queue may have a million jobs.
+    let jobs = tokio::task::spawn_blocking(move || state.expired_jobs(now)).await.unwrap_or_default();
+    if !jobs.is_empty()
+        && let Err(error) = shared.replica.propose(ExpireJobs { jobs }.into()).await
+    {
+        tracing::debug!(%error, "failed to end jobs whose labels no node has; trying again");
     }
 }
 

@@ -28,6 +28,7 @@ mod ending;
 mod files;
 mod follows;
 mod late;
+mod merging;
 mod payloads;
 mod pins;
 mod retry;
@@ -37,7 +38,7 @@ mod subject;
 
 use ending::{Ending, Trouble};
 use files::AtCommit;
-use pins::Pins;
+pub(crate) use pins::Pins;
 pub(crate) use retry::pause;
 use room::{Reservation, Room};
 use subject::Subject;
@@ -102,6 +103,8 @@ struct Files {
     task: Expand,
     around: Arc<AtCommit>,
     isolation: Isolation,
+    /// Why the pull request cannot be merged.
+    conflict: Option<String>,
     _room: Reservation,
 }
 
@@ -126,6 +129,10 @@ impl Workflows {
         if let Some(trouble) = files.around.trouble() {
             return Err(trouble);
         }
+        let runs = match &files.conflict {
+            Some(why) => runs.into_iter().map(|run| merging::conflicted(run, why)).collect(),
+            None => runs,
+        };
         let reason = if runs.is_empty() { "no workflow at its commit runs for this event" } else { "" };
         // Files that never name `run_number` but reach it in another way get the number that is next now.
         let around = Arc::clone(&files.around);
@@ -166,7 +173,8 @@ pub(super) async fn expand(replica: &SharedReplica, sources: &Sources, id: Deliv
         let runs = if let Command::ExpandDelivery { runs, .. } = &command { runs.len() } else { 0 };
         let instead = with_one_run(&command);
         match replica.propose(command).await {
-            Ok(Reply::Refused(Refusal::NumbersTaken { .. })) => {
+            // The second means that another run has the numeric form of an id.
+            Ok(Reply::Refused(Refusal::NumbersTaken { .. } | Refusal::AlreadyDone { .. })) => {
                 if let Err(error) = replica.current().await {
                     tracing::debug!(delivery = %id, %error, "cannot read the current run numbers");
                 }
@@ -235,6 +243,7 @@ async fn expanded(
         reason,
         triggers: triggers.clone().map(|triggers| triggers.for_release(state.release)),
         numbers_from: counts.then(|| next_number(state, repo)),
+        merge: event.merge.clone(),
     })
 }
 
@@ -262,6 +271,7 @@ fn ended(
         reason,
         triggers: None,
         numbers_from: None,
+        merge: None.into(),
     })
 }
 
@@ -282,6 +292,7 @@ fn with_one_run(command: &Command) -> Option<impl FnOnce(NewRun) -> Command + us
         reason: String::new(),
         triggers: None,
         numbers_from: None,
+        merge: None.into(),
     })
 }
 
@@ -305,6 +316,10 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         commit: commit.to_owned(),
     };
     let mut event = (*delivery.event).clone();
+    let builds_merge = repo.checks.builds_merge && event.kind.is_of_pull_request();
+    if builds_merge {
+        event.merge = merging::on_base(mirrors, &event, source).await?.map(Arc::new).into();
+    }
     let Subject { git_ref, commit, is_own } = subject::find(mirrors, &event, source, since).await?;
     let mut later = None;
     for other in late::maybe_later(state, delivery, &commit) {
@@ -334,10 +349,20 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     }
     // Strangers must not decide what runs here, so a pull request from a fork uses the workflows of its
     // target branch.
-    let at = match event.kind.is_of_pull_request() && (event.from_fork || !is_own) {
-        true => mirrors.ensure(&source(&event.base_ref, "")).await?.commit,
-        false => event.commit.clone(),
+    let is_strangers =
+        event.kind.is_of_pull_request() && (event.from_fork || !is_own) && event.merge.is_none();
+    let mut conflict = None;
+    if builds_merge && is_own && event.merge.is_none() {
+        match merging::trial(mirrors, &event, source, since).await? {
+            Ok(merge) => event.merge = merge.map(Arc::new).into(),
+            Err(why) => conflict = Some(why),
+        }
+    }
+    let at = match is_strangers {
+        true => mirrors.look_up(&source(&event.base_ref, ""), since).await?.commit,
+        false => event.built().1.to_owned(),
     };
+    let head = subject::head(&event, source, is_own);
     if !is_own {
         event.commit.clone_from(&at);
     }
@@ -354,6 +379,8 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         _ => None,
     };
     if matches!(event.kind, EventKind::Push | EventKind::PullRequest)
+        // The head of a merged pull request may be gone.
+        && event.merge.as_ref().is_none_or(|merge| !merge.object.is_empty())
         && let Some(words) = skip::asked(&mirrors.message(delivery.repo, &event.commit).await?)
     {
         let workflows = Workflows::Nothing(format!("the message of {} says {words}", event.commit));
@@ -377,10 +404,10 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     let shared = published::shared(state, mirrors, &event);
     let pins = Pins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
     let around = AtCommit::new(mirrors.clone(), pins, (delivery.repo, at), Arc::clone(&files), event.clone());
-    let around = Arc::new(around.with_head(subject::head(&event, source)));
+    let around = Arc::new(around.with_head(head));
     let only_path = Arc::clone(&delivery.only_path);
     let task = Expand { files, event: event.clone(), only_path, facts, release: state.release };
-    let files = Files { task, around, isolation: sources.isolation.clone(), _room: room };
+    let files = Files { task, around, isolation: sources.isolation.clone(), conflict, _room: room };
     Ok(Read { event, workflows: Workflows::Files(files.into()), triggers })
 }
 

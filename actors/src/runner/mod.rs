@@ -6,7 +6,7 @@
 mod attempt;
 mod contents;
 mod ending;
-mod expander;
+pub(crate) mod expander;
 mod heart;
 mod heed;
 mod margin;

@@ -316,3 +316,8 @@ impl Work for BenchWork {
         Box::pin(std::future::ready(()))
     }
 }
+
+/// A log without the lines in which the node shows scripts.
+pub fn without_scripts(log: &str) -> String {
+    log.split_inclusive('\n').filter(|line| !line.starts_with("  $ ")).collect()
+}

@@ -151,6 +151,7 @@ impl Pair {
             shares_actions: false.into(),
             public_badges: false.into(),
             over: None,
+            checks: Default::default(),
         });
         let shelves = Arc::new(Shelves::default());
         let nodes = [1, 2].map(|n| Node::new(kind, id(n), n, &copy, &shelves));
@@ -204,6 +205,7 @@ impl Pair {
             triggers: None,
             numbers_from: None,
             reason: String::new(),
+            merge: None.into(),
         });
         run
     }

@@ -206,6 +206,7 @@ impl Rig {
             shares_actions: false.into(),
             public_badges: false.into(),
             over: None,
+            checks: Default::default(),
         });
         let (key, only_path) = (String::new(), String::new());
         self.copy.apply(Command::AcceptDelivery {
@@ -233,6 +234,7 @@ impl Rig {
             triggers: None,
             numbers_from: None,
             reason: String::new(),
+            merge: None.into(),
         });
         self.attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
         self.fence = place(&self.copy, self.attempt, self.node);
@@ -337,7 +339,7 @@ impl Rig {
             Content::Output(_, bytes) => bytes,
             _ => Vec::new(),
         });
-        String::from_utf8(bytes.collect::<Vec<_>>().concat()).unwrap()
+        super::without_scripts(&String::from_utf8(bytes.collect::<Vec<_>>().concat()).unwrap())
     }
 
     pub fn file(&self, below: &str) -> PathBuf {

@@ -18,7 +18,9 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use super::super::beside::{Beside, BesideSpec, Bytestream, Called, MadeWith, Standing};
 use super::super::eviction::{Eviction, Kind, Usage};
 use super::super::{ContainerId, Error, Exit, Extras, Part};
-use super::blame::{request_error, start_error, status};
+use super::answers::mended;
+use super::blame::{request_error, start_error, status, words};
+use super::images::is_hollow;
 use super::networks::network_of;
 use super::{DockerExecutor, Engine, NODE, body, ignore_missing, own_engine};
 
@@ -52,8 +54,11 @@ impl Engine {
 
     /// The command line to run. The image's own command is used only with the image's own entrypoint.
     async fn argv(&self, spec: &BesideSpec) -> Result<Vec<String>, Error> {
-        let image = self.docker.inspect_image(&spec.image).await;
-        let image = image.map_err(|e| start_error("inspect the image", &e))?.config.unwrap_or_default();
+        let image = self.images.inspect(&spec.image).await?;
+        let (entrypoint, cmd) = match image.config.as_ref().filter(|_| !is_hollow(&image)) {
+            Some(config) => (config.entrypoint.clone(), config.cmd.clone()),
+            None => self.command_of(&image.id.unwrap_or_default()).await?,
+        };
         let of_options = spec.extras.options.entrypoint.as_ref();
         let own = spec
             .entrypoint
@@ -62,9 +67,9 @@ impl Engine {
         let command = match (&spec.command, &own) {
             (Some(command), _) => command.clone(),
             (None, Some(_)) => Vec::new(),
-            (None, None) => image.cmd.unwrap_or_default(),
+            (None, None) => cmd.unwrap_or_default(),
         };
-        let argv: Vec<_> = own.or(image.entrypoint).unwrap_or_default().into_iter().chain(command).collect();
+        let argv: Vec<_> = own.or(entrypoint).unwrap_or_default().into_iter().chain(command).collect();
         if argv.is_empty() {
             let why = format!("neither the image {} nor the workflow names a command to run", spec.image);
             return Err(Error::Refused { action: "start a container", why });
@@ -122,7 +127,7 @@ impl Engine {
     }
 
     async fn look_at(&self, id: &str) -> Result<Standing, Error> {
-        let seen = match self.docker.inspect_container(id, None).await {
+        let seen = match mended(self.docker.inspect_container(id, None).await) {
             Err(e) if status(&e) == Some(404) => return Err(Error::Gone(id.to_owned())),
             seen => seen.map_err(|e| request_error("inspect the container", &e))?,
         };
@@ -136,6 +141,11 @@ impl Engine {
         }
         let health = state.health.unwrap_or_default();
         Ok(match health.status {
+            Some(HealthStatusEnum::STARTING) if self.images.is_podman().await? => {
+                return self
+                    .check_health(id, seen.config.and_then(|config| config.healthcheck).unwrap_or_default())
+                    .await;
+            }
             Some(HealthStatusEnum::STARTING) => Standing::Starting,
             Some(HealthStatusEnum::UNHEALTHY) => {
                 let last = health.log.unwrap_or_default().pop().and_then(|check| check.output);
@@ -166,7 +176,7 @@ impl Engine {
         // The first part tells whether the path exists.
         match parts.next().await {
             None => Ok(None),
-            Some(Err(e)) if status(&e) == Some(404) => Ok(None),
+            Some(Err(e)) if status(&e) == Some(404) || words(&e).contains("not a directory") => Ok(None),
             Some(Err(e)) => Err(failed(e)),
             Some(Ok(first)) => {
                 let first = futures::stream::once(async { Ok(first) });
@@ -176,14 +186,14 @@ impl Engine {
     }
 
     async fn address(&self, id: &str) -> Result<Option<IpAddr>, Error> {
-        let seen = self.docker.inspect_container(id, None).await;
+        let seen = mended(self.docker.inspect_container(id, None).await);
         let settings = seen.map_err(|e| request_error("inspect the container", &e))?.network_settings;
         let networks = settings.and_then(|settings| settings.networks).unwrap_or_default();
         Ok(networks.into_values().find_map(|network| network.ip_address?.parse().ok()))
     }
 
     async fn made_with(&self, id: &str) -> Result<MadeWith, Error> {
-        let seen = self.docker.inspect_container(id, None).await;
+        let seen = mended(self.docker.inspect_container(id, None).await);
         let config = seen.map_err(|e| request_error("inspect the container", &e))?.config.unwrap_or_default();
         let pair =
             |text: String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -332,6 +342,10 @@ impl Beside for DockerExecutor {
         lines: &'a (dyn Fn(Vec<u8>) + Send + Sync),
     ) -> BoxFuture<'a, Result<String, Error>> {
         async move { self.engine()?.build(directory, dockerfile, resources, lines).await }.boxed()
+    }
+
+    fn image_id<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<String, Error>> {
+        async move { self.engine()?.images.here(image).await?.ok_or_else(|| Error::ImageGone(image.to_owned())) }.boxed()
     }
 
     fn image_has<'a>(&'a self, image: &'a str, path: &'a str) -> BoxFuture<'a, Result<bool, Error>> {

@@ -8,8 +8,14 @@ use bollard::errors::Error as Bollard;
 
 use super::super::Error;
 
+/// How Podman says that a text is no name of an image.
+pub(super) const INVALID_NAME: &str = "normalizing image";
+
 /// Errors that only the job's image or its resources can cause.
-const JOB: [&str; 9] = [
+const JOB: [&str; 12] = [
+    INVALID_NAME,
+    "but is not a directory",
+    "unable to set memory limit",
     "unable to find user",
     "unable to find group",
     "/workspace is not a directory",
@@ -38,7 +44,8 @@ const MACHINE: [&str; 9] = [
 
 /// Errors about a device that the node offers but the engine cannot provide. They fail the job: as a fault of the
 /// machine, they would also keep jobs without devices away from it.
-const DEVICE: [&str; 4] = [
+const DEVICE: [&str; 5] = [
+    "stat /dev/",
     "could not select device driver",
     "error gathering device information",
     "CDI device injection failed",
@@ -67,12 +74,22 @@ pub(super) fn is_temporary(words: &str) -> bool {
     any(&PASSING, words)
 }
 
+/// Whether a pull that failed with this text got no decision of the registry.
+pub(super) fn is_outage(words: &str) -> bool {
+    is_temporary(words) || any(&["dial tcp", "connection refused", "no such host", "pull stalled"], words)
+}
+
 /// The HTTP status of the engine's answer. None when there was no answer.
 pub(super) fn status(error: &Bollard) -> Option<u16> {
     match error {
         Bollard::DockerResponseServerError { status_code, .. } => Some(*status_code),
         _ => None,
     }
+}
+
+/// Whether something cannot be removed because it is in use. Engines differ in the status they return.
+pub(super) fn is_in_use(error: &Bollard) -> bool {
+    matches!(status(error), Some(403 | 409)) || words(error).contains("is being used")
 }
 
 /// The engine's own error text.
@@ -106,7 +123,7 @@ pub(super) fn start_error(action: &'static str, error: &Bollard) -> Error {
             action: "give the job its devices",
             why: format!("{why}; check node.devices and the drivers on this node"),
         },
-        Some(404) if why.contains("No such image") => Error::ImageGone(why),
+        Some(404) if why.to_lowercase().contains("no such image") => Error::ImageGone(why),
         Some(404 | 409) => request_error(action, error),
         Some(500..) if !any(&JOB, &why) => request_error(action, error),
         Some(_) => Error::Refused { action, why },

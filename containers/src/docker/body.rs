@@ -32,7 +32,7 @@ pub(super) fn of_job(
         if given {
             let why =
                 format!("{option} is only for services; a job's steps set their own command and directory");
-            return Err(Error::Refused { action: "create a container with these options", why });
+            return Err(Error::NotAllowed { action: "create a container with these options", why });
         }
     }
     let mut binds = vec![
@@ -137,7 +137,7 @@ fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> H
 /// Adds what a workflow file asks for, within the memory and CPU limits of the container.
 fn extend(
     body: &mut ContainerCreateBody,
-    Extras { options, volumes, devices }: &Extras,
+    Extras { options, volumes, devices, cpu_weight_millis }: &Extras,
     most: Resources,
     node: NodeId,
 ) -> Result<(), Error> {
@@ -153,7 +153,11 @@ fn extend(
     }
     let host = body.host_config.get_or_insert_default();
     super::devices::add(host, devices);
-    host.shm_size = options.shm_bytes.map(whole);
+    // The engine's own 64 MiB are too few for browsers and databases. What is stored there counts as memory.
+    let half = (most.memory_mib > 128).then(|| u64::from(most.memory_mib) << 19);
+    host.shm_size = options.shm_bytes.or(half).map(whole);
+    // The engine's default is 1024, and its least weight 2.
+    host.cpu_shares = cpu_weight_millis.map(|millis| (i64::from(millis) * 1024 / 1000).max(2));
     host.readonly_rootfs = options.read_only.then_some(true);
     host.tmpfs = (!options.tmpfs.is_empty()).then(|| options.tmpfs.iter().cloned().collect());
     let limit = |(name, soft, hard): &(String, i64, i64)| ResourcesUlimits {
@@ -162,7 +166,7 @@ fn extend(
         hard: Some(*hard),
     };
     host.ulimits = (!options.ulimits.is_empty()).then(|| options.ulimits.iter().map(limit).collect());
-    let too_much = |option: &str, most: String| Error::Refused {
+    let too_much = |option: &str, most: String| Error::NotAllowed {
         action: "create a container with these options",
         why: format!("{option} exceeds the limit of this container: {most}"),
     };

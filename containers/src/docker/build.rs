@@ -170,7 +170,8 @@ impl Engine {
         let files = tokio::fs::File::from_std(parcel::reopen(files).map_err(failed)?);
         let last = Bytes::from(parcel::last(&options.dockerfile, text).map_err(failed)?);
         let body = ReaderStream::new(files).chain(futures::stream::iter([Ok(last)]));
-        let docker = limited(&self.images.patient, resources);
+        let docker =
+            limited(&self.images.patient, resources, options.networkmode.as_deref().unwrap_or_default());
         let mut output = docker.build_image(options, None, Some(bollard::body_try_stream(body)));
         while let Some(part) = output.next().await {
             let part = part.map_err(|e| blame::build_error(&e))?;
@@ -199,8 +200,11 @@ impl Engine {
 
 /// A client whose builds have these limits. They are added to the address of the request, because the
 /// library's type for them has no room for 2 GiB.
-fn limited(docker: &Docker, resources: Resources) -> Docker {
-    let limits = limits(resources);
+fn limited(docker: &Docker, resources: Resources, network: &str) -> Docker {
+    // Podman ignores `networkmode`, and would run the steps in this machine's own network. Docker ignores this.
+    let namespaces = format!(r#"[{{"Name":"network","Host":false,"Path":"{network}"}}]"#);
+    let escaped: String = namespaces.bytes().map(|byte| format!("%{byte:02X}")).collect();
+    let limits = format!("&nsoptions={escaped}{}", limits(resources));
     docker.clone().with_request_modifier(move |mut request| {
         // An address with options stays valid with more of them.
         if let Ok(address) = format!("{}{limits}", request.uri()).parse() {

@@ -9,7 +9,8 @@ use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
 
 use super::super::Error;
-use super::blame::{request_error, status};
+use super::answers::mended;
+use super::blame::{is_in_use, request_error, status};
 use super::images::{names_of, real_names};
 use super::{Engine, NODE, build, ledger, volume_sizes};
 use crate::eviction::{self, DiskSpace, Eviction, Item, Kind, Usage};
@@ -126,7 +127,7 @@ impl Engine {
         let all = self
             .docker
             .list_containers(Some(query::ListContainersOptions { all: true, ..Default::default() }));
-        for container in all.await.map_err(|e| request_error("list containers", &e))? {
+        for container in mended(all.await).map_err(|e| request_error("list containers", &e))? {
             self.ledger.touch(Kind::Image, &container.image_id.unwrap_or_default());
             for volume in container.mounts.into_iter().flatten().filter_map(|mount| mount.name) {
                 self.ledger.touch(Kind::Volume, &volume);
@@ -172,15 +173,13 @@ impl Engine {
     /// The images that the steps of a build left, last first, back to its base or an earlier stage. The engine's own
     /// pruning would also take a base that has lost its tag.
     async fn steps_of(&self, id: &str) -> Result<Vec<String>, Error> {
-        let history = self
-            .docker
-            .image_history(id)
-            .await
+        let history = mended(self.docker.image_history(id).await)
             .map_err(|e| request_error("list the steps of an image", &e))?;
         let bases = self.ledger.bases(id);
         // The steps of a pulled image have the id `<missing>`.
         let is_step = |step: &String| {
             step.starts_with("sha256:")
+                && !step.ends_with("<missing>")
                 && !bases.contains(step)
                 && self.ledger.last_use(Kind::Image, step).is_none()
         };
@@ -199,7 +198,7 @@ impl Engine {
             Kind::Volume => docker.remove_volume(name, None::<query::RemoveVolumeOptions>).await,
         };
         match removed {
-            Err(e) if status(&e) == Some(409) => Ok(false),
+            Err(e) if is_in_use(&e) => Ok(false),
             Err(e) if status(&e) != Some(404) => Err(request_error("remove an image or volume", &e)),
             _ => Ok(true),
         }

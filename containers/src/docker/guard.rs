@@ -17,7 +17,7 @@ use futures::TryStreamExt;
 use sha2::{Digest, Sha256};
 
 use super::super::reachable::Reachable;
-use super::blame::{request_error, start_error, status};
+use super::blame::start_error;
 use super::{Engine, Error};
 use addresses::{METADATA_V4, METADATA_V6};
 
@@ -64,6 +64,23 @@ fn script(allowed: &[Reachable]) -> String {
          jump ip6tables DOCKER-USER TROUPE-CLOSED 2>/dev/null || jump ip6tables FORWARD TROUPE-CLOSED\n\
          fi\n"
     )
+}
+
+/// Podman has no chain for the rules of others, and puts its own before them. So forwarded packets are also dropped in
+/// an earlier table, which cannot reject.
+fn script_for_podman(allowed: &[Reachable]) -> String {
+    let of = |(tool, rules): (&str, String)| {
+        let forwarded =
+            rules.lines().filter(|line| !line.contains("TROUPE-NODE")).flat_map(|line| [line, "\n"]);
+        let rules = forwarded.collect::<String>().replace("*filter", "*mangle").replace("REJECT", "DROP");
+        let jump = format!("FORWARD -i {BRIDGES}+ -j TROUPE-CLOSED");
+        format!(
+            "printf '%s' '{rules}' | {tool}-restore -w 10 --noflush\n\
+             {tool} -w 10 -t mangle -C {jump} 2>/dev/null || {tool} -w 10 -t mangle -I {jump}\n"
+        )
+    };
+    let [v4, v6] = [("iptables", rules_v4(allowed)), ("ip6tables", rules_v6(allowed))].map(of);
+    format!("{v4}if ip6tables -w 10 -S INPUT >/dev/null 2>&1; then\n{v6}fi\n")
 }
 
 fn rules_v4(allowed: &[Reachable]) -> String {
@@ -135,7 +152,7 @@ impl Engine {
             return last.result();
         }
         let late = || Error::Unreachable(format!("timed out setting the firewall rules after {PATIENCE:?}"));
-        let set = tokio::time::timeout(PATIENCE, self.set_rules(script(allowed))).await;
+        let set = tokio::time::timeout(PATIENCE, self.set_rules(allowed)).await;
         let (pause, refusal) = match set.map_err(|_| late()).flatten() {
             Ok(()) => (AGAIN, None),
             // A slow engine does not remove rules that are set.
@@ -149,12 +166,15 @@ impl Engine {
         last.insert(LastTry { next: Instant::now() + pause, refusal }).result()
     }
 
-    async fn set_rules(&self, script: String) -> Result<(), Error> {
+    async fn set_rules(&self, allowed: &[Reachable]) -> Result<(), Error> {
+        let more = if self.images.is_podman().await? { script_for_podman(allowed) } else { String::new() };
         let name = format!("troupe-{}-guard", self.node);
         self.remove(&name).await?;
         let image = self.empty_image().await?;
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let made = self.docker.create_container(Some(options), self.guard_body(image, script)).await;
+        let mut body = self.guard_body(image, script(allowed) + &more);
+        self.adapt(&mut body).await?;
+        let made = self.docker.create_container(Some(options), body).await;
         made.map_err(|e| start_error("create the container that sets firewall rules", &e))?;
         let done = self.run_guard(&name).await;
         self.remove(&name).await?;
@@ -164,10 +184,8 @@ impl Engine {
     async fn empty_image(&self) -> Result<String, Error> {
         let (repo, tag) = EMPTY;
         let name = format!("{repo}:{tag}");
-        match self.docker.inspect_image(&name).await {
-            Ok(_) => return Ok(name),
-            Err(e) if status(&e) == Some(404) => {}
-            Err(e) => return Err(request_error("inspect the image", &e)),
+        if self.images.here(&name).await?.is_some() {
+            return Ok(name);
         }
         let options = query::CreateImageOptions {
             from_src: Some("-".to_owned()),

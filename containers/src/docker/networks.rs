@@ -2,13 +2,12 @@
 
 use std::collections::HashMap;
 
-use bollard::errors::Error as Bollard;
 use bollard::models::NetworkCreateRequest;
 use bollard::query_parameters as query;
 use domain::NodeId;
 
 use super::super::Error;
-use super::blame::{request_error, start_error, status};
+use super::blame::{is_in_use, request_error, start_error, status};
 use super::{Engine, NODE, guard, ignore_missing};
 
 /// On a network behind the firewall guard: the name of its bridge.
@@ -84,9 +83,4 @@ impl Engine {
         }
         Ok(())
     }
-}
-
-/// Whether a network is still in use. Engine versions differ in the status they return.
-fn is_in_use(error: &Bollard) -> bool {
-    matches!(status(error), Some(403 | 409))
 }

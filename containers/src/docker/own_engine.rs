@@ -103,7 +103,7 @@ impl Engine {
     }
 
     /// Runs a command in a container, and waits until it has ended.
-    async fn within(&self, id: &ContainerId, command: &[&str]) -> Result<(), Error> {
+    pub(super) async fn within(&self, id: &ContainerId, command: &[&str]) -> Result<(), Error> {
         let failed = |e: bollard::errors::Error| request_error("run a command in the container", &e);
         let options = CreateExecOptions {
             cmd: Some(command.to_vec()),

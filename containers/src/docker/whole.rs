@@ -4,7 +4,8 @@ use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
 
 use super::super::Error;
-use super::blame::{request_error, status};
+use super::answers::mended;
+use super::blame::{is_in_use, request_error, status};
 use super::{DockerExecutor, Engine};
 
 impl DockerExecutor {
@@ -23,7 +24,7 @@ impl Engine {
         let mut had = Vec::new();
         let options =
             query::ListContainersOptions { all: true, filters: Some(self.mine()), ..Default::default() };
-        let all = self.docker.list_containers(Some(options)).await;
+        let all = mended(self.docker.list_containers(Some(options)).await);
         for id in all.map_err(|e| request_error("list containers", &e))?.into_iter().filter_map(|c| c.id) {
             let options = query::RemoveContainerOptions { force: true, v: true, ..Default::default() };
             let removed = self.docker.remove_container(&id, Some(options)).await;
@@ -53,11 +54,10 @@ impl Engine {
     }
 }
 
-/// Ignores errors that say the object is gone or still in use. Engine versions differ in the status they
-/// return.
+/// Ignores errors that say the object is gone or still in use.
 fn ignore_missing_or_in_use(done: Result<(), Bollard>, action: &'static str) -> Result<(), Error> {
     match done {
-        Err(e) if !matches!(status(&e), Some(403 | 404 | 409)) => Err(request_error(action, &e)),
+        Err(e) if status(&e) != Some(404) && !is_in_use(&e) => Err(request_error(action, &e)),
         _ => Ok(()),
     }
 }

@@ -93,6 +93,9 @@ impl ClusterState {
 impl Applying<'_> {
     /// Begins a job, unless something holds it.
     pub(super) fn admit(&mut self, id: JobId) {
+        if self.end_without_labels(id) {
+            return;
+        }
         let hold = self.state.hold(id);
         let held = hold.is_some() || !self.claim_of_job(id);
         let Some(job) = self.state.jobs.get(&id) else { return };

@@ -9,21 +9,20 @@ use crate::{Concurrency, JobForm, NewJob, NewRun, Refusal, limits};
 impl Applying<'_> {
     /// Checks a run against the limits. A run that fails these checks would break an invariant.
     pub(super) fn validate(&self, run: &NewRun) -> Result<(), Refusal> {
-        if run.jobs.len() > limits::MAX_JOBS_PER_RUN {
-            return Err(invalid(
-                "jobs",
-                format!("{} jobs, the limit is {}", run.jobs.len(), limits::MAX_JOBS_PER_RUN),
-            ));
+        let (most_jobs, most_bytes) =
+            (limits::jobs_per_run(self.state.release), limits::spec_bytes(self.state.release));
+        if run.jobs.len() > most_jobs {
+            return Err(invalid("jobs", format!("{} jobs, the limit is {most_jobs}", run.jobs.len())));
         }
         if run.jobs.is_empty() && run.error.is_none() {
             return Err(invalid("jobs", "a run needs at least one job"));
         }
         let specs: usize = run.specs.iter().map(|spec| spec.0.len()).sum();
         let bytes = specs + run.jobs.iter().map(|job| job.contexts.len()).sum::<usize>();
-        if bytes > limits::MAX_SPEC_BYTES {
+        if bytes > most_bytes {
             return Err(invalid(
                 "jobs",
-                format!("{bytes} bytes of specification, the limit is {}", limits::MAX_SPEC_BYTES),
+                format!("{bytes} bytes of specification, the limit is {most_bytes}"),
             ));
         }
         let mut keys = BTreeSet::new();

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::runs::record_of;
 use super::{Answer, Applying, clipped, invalid, not_found, wrong_state};
 use crate::{
     Condition, JobChange, JobDefinition, JobId, JobState, NewJob, NewRun, Outcome, Refusal, Reply, SpecBytes,
@@ -49,19 +48,18 @@ impl Applying<'_> {
     fn check_become(&self, id: JobId, jobs: &[NewJob], specs: &[SpecBytes]) -> Result<(), Refusal> {
         let run = self.state.runs.get(&id.run).ok_or_else(|| not_found("run", id.run))?;
         let total = usize::from(run.jobs) + jobs.len().saturating_sub(1);
-        if total > limits::MAX_JOBS_PER_RUN {
-            let why =
-                format!("{total} jobs with those of this one, the limit is {}", limits::MAX_JOBS_PER_RUN);
-            return Err(invalid("jobs", why));
+        let most = limits::jobs_per_run(self.state.release);
+        if total > most {
+            return Err(invalid("jobs", format!("{total} jobs with those of this one, the limit is {most}")));
         }
         self.validate(&NewRun::of(id.run, "", jobs.to_vec(), specs.to_vec()))?;
         self.state.check_open_limits(run.repo, jobs.len().saturating_sub(1))?;
         let contexts = jobs.iter().map(|job| job.contexts.len()).sum::<usize>();
         let bytes = contexts + self.spec_bytes(id, specs);
-        if bytes > limits::MAX_SPEC_BYTES {
+        let most = limits::spec_bytes(self.state.release);
+        if bytes > most {
             let why = format!(
-                "{bytes} bytes of specification with those of the run's other jobs, the limit is {}",
-                limits::MAX_SPEC_BYTES
+                "{bytes} bytes of specification with those of the run's other jobs, the limit is {most}"
             );
             return Err(invalid("jobs", why));
         }
@@ -89,12 +87,11 @@ impl Applying<'_> {
         // Indices in `jobs` refer to that list. The first job takes this job's index. The others follow after
         // all existing jobs of the run.
         let place = |index: u16| if index == 0 { id.index } else { base + index - 1 };
-        let extra = repo.and_then(|repo| self.state.repos.get(&repo)).map(|repo| repo.labels.clone());
         if let Some(was) = self.state.specs.get(&id).cloned() {
             let contexts = self.state.contexts.get(&id).cloned().unwrap_or_else(|| shared(""));
             self.state.once_undecided.insert(id, (was, contexts));
         }
-        let made = record_of(first, extra.as_ref());
+        let made = self.state.record_of(first, repo);
         self.state.jobs.update(&id, |job| {
             let kind = JobDefinition {
                 key: Arc::clone(&job.kind.key),
@@ -120,7 +117,8 @@ impl Applying<'_> {
                 ..job.clone()
             };
             self.put_spec(new, job, &specs);
-            self.add_job(new, record_of(&moved, extra.as_ref()), JobChange::State);
+            let record = self.state.record_of(&moved, repo);
+            self.add_job(new, record, JobChange::State);
             self.because(new, &job.skipped);
         }
         self.move_job(id, JobState::Waiting(0));

@@ -55,6 +55,7 @@ impl Applying<'_> {
     pub(super) fn remove_environment(&mut self, repo: RepoId, name: &str) -> Answer {
         self.state.environments.remove(&key(repo, name)).ok_or_else(|| not_found("environment", name))?;
         self.forget_environment_secrets(repo, Some(name));
+        self.forget_environment_variables(repo, name);
         self.review_again();
         Ok(Reply::Done)
     }
@@ -63,6 +64,7 @@ impl Applying<'_> {
         let names: Vec<_> = self.state.environments_of(repo).map(|one| Arc::clone(&one.name)).collect();
         for name in names {
             self.state.environments.remove(&key(repo, &name));
+            self.forget_environment_variables(repo, &name);
         }
         self.forget_environment_secrets(repo, None);
     }

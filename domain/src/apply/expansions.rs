@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::runs::Origin;
 use super::{Answer, Applying, clipped, not_found, wrong_state};
 use crate::{
-    Delivery, DeliveryId, DeliveryState, Effect, EventKind, Fence, NewRun, NodeId, Refusal, Reply, RunId,
-    Timestamp, Triggers, limits,
+    Added, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun, NodeId,
+    Refusal, Reply, RunId, Timestamp, Triggers, limits,
 };
 
 impl Applying<'_> {
@@ -47,7 +47,7 @@ impl Applying<'_> {
         &mut self,
         id: DeliveryId,
         fence: Fence,
-        (commit, git_ref, payload): (&str, &str, &str),
+        (commit, git_ref, payload, merge): (&str, &str, &str, Added<3, Option<Arc<Merge>>>),
         (runs, reason, numbers_from): (&[NewRun], &str, Option<u64>),
         triggers: Option<&Triggers>,
     ) -> Answer {
@@ -56,7 +56,11 @@ impl Applying<'_> {
         if let Some(given) = numbers_from.filter(|given| *given != present) {
             return Err(Refusal::NumbersTaken { given, present });
         }
-        if let Some(run) = runs.iter().find(|run| self.state.runs.contains(&run.id)) {
+        let is_taken = |id: RunId| {
+            let has_twin = || id.numeric().is_some_and(|number| self.state.first_run_with(number).is_some());
+            self.state.runs.contains(&id) || self.is_third() && has_twin()
+        };
+        if let Some(run) = runs.iter().find(|run| is_taken(run.id)) {
             return Err(Refusal::AlreadyDone { what: format!("making the run {}", run.id) });
         }
         if let Some(triggers) = triggers.filter(|_| self.state.repos.contains(&delivery.repo)) {
@@ -68,7 +72,7 @@ impl Applying<'_> {
         {
             found.clone_into(field);
         }
-        let event = Arc::new(event);
+        let event = Arc::new(Event { merge, ..event });
         for run in runs {
             let number = self.take_number(Some(delivery.repo));
             let origin = Origin {

@@ -78,7 +78,7 @@ impl Later for FinishAttempt {
 }
 
 impl Applying<'_> {
-    fn add_warning(&mut self, run: RunId, warning: &str) {
+    pub(super) fn add_warning(&mut self, run: RunId, warning: &str) {
         let mut all = self.state.warnings.get(&run).map_or_else(Vec::new, |all| all.to_vec());
         let warning = clipped(warning);
         if all.len() < limits::MAX_WARNINGS && !all.contains(&warning) {

@@ -40,6 +40,7 @@ impl Applying<'_> {
     pub(super) fn add_job(&mut self, id: JobId, job: Job, how: JobChange) {
         self.changed(job.change(id, how));
         self.state.put_job(id, job);
+        self.notice_job(id);
     }
 
     /// Moves an unfinished job to another state, except `Placed`. Does not update the jobs that need it: see
@@ -78,6 +79,7 @@ impl Applying<'_> {
             JobState::Finished(outcome) => {
                 self.state.close_job_of(id.run);
                 self.effects.push(Effect::JobFinished { job: id, outcome });
+                self.notice_job(id);
                 self.state.backoffs.remove(&id);
                 self.end_review(id);
                 if let Some(of) = &was.concurrency {

@@ -10,12 +10,14 @@ use super::backups::RecordBackup;
 use super::cancel_delivery::CancelDelivery;
 use super::copies::{AddCopies, DropCopies};
 use super::environment_secrets::{PutEnvironmentSecret, RemoveEnvironmentSecret};
+use super::environment_variables::{PutEnvironmentVariable, RemoveEnvironmentVariable};
 use super::finishing::{FinishAttempt, FreeSlot};
 use super::keys::AnnounceKeys;
 use super::logs::SealLogs;
 use super::lost_output::ForgetLostOutput;
+use super::missing_labels::ExpireJobs;
 use super::notifications::ReportNotification;
-use super::outbox::ReportStatus;
+use super::outbox::{JobStatusSent, ReportStatus};
 use super::partial_reruns::RerunJobs;
 use super::policy::PutPolicy;
 use super::releases::RaiseRelease;
@@ -78,6 +80,7 @@ later! {
     PutPolicy, AnnounceTraits, AnnounceContents, Reserve, EndReservation,
     CancelDelivery, ForgetLostOutput,
     AnnounceSettings, AdoptSettings, ReportStatus, RecordBackup,
+    ExpireJobs, JobStatusSent, PutEnvironmentVariable, RemoveEnvironmentVariable,
 }
 
 impl LaterCommand {

@@ -18,6 +18,7 @@ mod copies;
 mod deciding;
 mod deliveries;
 mod environment_secrets;
+mod environment_variables;
 mod environments;
 mod expansions;
 mod finishing;
@@ -29,6 +30,7 @@ mod later;
 mod logs;
 mod lost_output;
 mod members;
+mod missing_labels;
 mod nodes;
 mod notifications;
 mod numbers;
@@ -67,13 +69,15 @@ pub use backups::RecordBackup;
 pub use cancel_delivery::CancelDelivery;
 pub use copies::{AddCopies, DropCopies};
 pub use environment_secrets::{PutEnvironmentSecret, RemoveEnvironmentSecret};
+pub use environment_variables::{PutEnvironmentVariable, RemoveEnvironmentVariable};
 pub use finishing::{FinishAttempt, FreeSlot};
 pub use keys::AnnounceKeys;
 pub use later::LaterCommand;
 pub use logs::SealLogs;
 pub use lost_output::{ForgetLostOutput, LostOutput};
+pub use missing_labels::ExpireJobs;
 pub use notifications::{ReportNotification, SendResult};
-pub use outbox::{RefusedStatus, ReportStatus};
+pub use outbox::{JobStatusSent, RefusedStatus, ReportStatus};
 pub use partial_reruns::RerunJobs;
 pub use policy::PutPolicy;
 pub use releases::RaiseRelease;
@@ -82,7 +86,6 @@ pub use rerun_plan::RerunScope;
 pub use resealing::Reseal;
 pub use reserving::{EndReservation, Reserve};
 pub use rules::{PutRule, RemoveRule, ResealRule};
-pub(crate) use runs::record_of;
 pub use sessions::{CloseSession, OpenSession, Session};
 pub use settings::{AdoptSettings, AnnounceSettings};
 
@@ -145,6 +148,11 @@ impl Applying<'_> {
         self.state.release >= Release::SECOND
     }
 
+    /// Whether features of the third release may be used.
+    fn is_third(&self) -> bool {
+        self.state.release >= Release::THIRD
+    }
+
     /// Records why a job did not succeed, unless a reason is already recorded.
     fn because(&mut self, id: JobId, why: &str) {
         if self.is_second() && !why.is_empty() && !self.state.reasons.contains(&id) {
@@ -177,6 +185,7 @@ impl Applying<'_> {
                 docker,
                 shares_actions,
                 public_badges,
+                checks,
                 over,
             } => {
                 let (webhook_secret, access) = (webhook_secret.clone(), access.clone());
@@ -196,6 +205,7 @@ impl Applying<'_> {
                     docker,
                     shares_actions,
                     public_badges: *public_badges,
+                    checks: *checks,
                 };
                 self.put_repo(*id, repo, *over)
             }
@@ -214,8 +224,9 @@ impl Applying<'_> {
                 reason,
                 triggers,
                 numbers_from,
+                merge,
             } => {
-                let found = (commit.as_str(), git_ref.as_str(), payload.as_str());
+                let found = (commit.as_str(), git_ref.as_str(), payload.as_str(), merge.clone());
                 let made = (runs.as_slice(), reason.as_str(), *numbers_from);
                 self.expand_delivery(*delivery, *fence, found, made, triggers.as_ref())
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Applying;
-use crate::{ClusterState, RepoId, Run, RunId, shared};
+use crate::{ClusterState, FirstRun, RepoId, Run, RunId, RunKey, shared};
 
 impl Run {
     /// The run's number among the runs of its workflow.
@@ -11,9 +11,36 @@ impl Run {
     pub fn number_of_workflow(&self) -> u64 {
         if *self.counted == 0 { self.number } else { *self.counted }
     }
+
+    /// What the jobs of the run with this id see as `github.run_id`.
+    #[must_use]
+    pub fn github_id(&self, id: RunId, first: Option<&FirstRun>) -> String {
+        let first = first.map_or(id, |first| first.id);
+        let number = first.numeric().filter(|_| *self.is_like_github);
+        number.map_or_else(|| first.to_string(), |number| number.to_string())
+    }
 }
 
 impl ClusterState {
+    /// The run that a key names. A number names the latest rerun, if there is one.
+    #[must_use]
+    pub fn find_run(&self, key: RunKey) -> Option<RunId> {
+        let number = match key {
+            RunKey::Id(id) => return Some(id),
+            RunKey::Number(number) => number,
+        };
+        let reruns = self.first_runs.iter().filter(|(_, first)| first.id.numeric() == Some(number));
+        let latest = reruns.max_by_key(|(_, first)| first.attempts).map(|(id, _)| *id);
+        latest.or_else(|| self.first_run_with(number))
+    }
+
+    /// The run of a workflow whose own id has this numeric form.
+    pub(super) fn first_run_with(&self, number: u64) -> Option<RunId> {
+        let same =
+            self.runs.range(RunId::first_with(number)..).take_while(|(id, _)| id.numeric() == Some(number));
+        same.filter(|(_, run)| run.repo.is_some() && run.rerun_of.is_none()).map(|(id, _)| *id).next()
+    }
+
     /// The number that the next run of a workflow gets among the runs of that workflow.
     #[must_use]
     pub fn next_of_workflow(&self, repo: RepoId, path: &str) -> u64 {
@@ -51,7 +78,9 @@ impl Applying<'_> {
         else {
             return;
         };
-        if self.is_second() && !path.is_empty() && self.state.repos.contains(&repo) {
+        if let Some(first) = self.state.first_runs.get(&id).copied().filter(|_| self.is_third()) {
+            self.state.runs.update(&id, |run| run.counted = first.number.into());
+        } else if self.is_second() && !path.is_empty() && self.state.repos.contains(&repo) {
             let number = self.state.next_of_workflow(repo, &path);
             self.state.workflow_runs.insert((repo, path), number);
             self.state.runs.update(&id, |run| run.counted = number.into());

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::later::Later;
 use super::{Answer, Applying, not_found};
-use crate::{Authority, Effect, Fence, Notice, Outcome, Release, Reply, RepoId, RunId, Timestamp};
+use crate::{Authority, Effect, Fence, JobId, Notice, Outcome, Release, Reply, RepoId, RunId, Timestamp};
 
 /// Characters of a forge's answer that are kept.
 const MAX_REASON_CHARS: usize = 300;
@@ -48,7 +48,43 @@ impl Later for ReportStatus {
     }
 }
 
+/// The commit status of a job was sent to the forge, or nobody needs it any more.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobStatusSent {
+    pub job: JobId,
+    /// Index of the entry that caused this status. If the status has changed since, the new one must still be sent.
+    pub fence: Fence,
+}
+
+impl Later for JobStatusSent {
+    fn since(&self) -> Release {
+        Release::THIRD
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+        if applying.state.job_outbox.get(&self.job) == Some(&self.fence) {
+            applying.state.job_outbox.remove(&self.job);
+        }
+        Ok(Reply::Done)
+    }
+}
+
 impl Applying<'_> {
+    /// Puts the job's commit status in the outbox, if its repository has those.
+    pub(super) fn notice_job(&mut self, id: JobId) {
+        let repo = self.state.repo_of(id.run).and_then(|repo| self.state.repos.get(&repo));
+        if repo.is_some_and(|repo| repo.checks.has_job_statuses && repo.access.status.is_some()) {
+            self.state.job_outbox.insert(id, self.fence);
+            if self.effects.last() != Some(&Effect::WakeOutbox) {
+                self.effects.push(Effect::WakeOutbox);
+            }
+        }
+    }
+
     /// Puts the run's commit status in the outbox, if its repository reports statuses. Replaces an older
     /// status of the run.
     pub(super) fn notice(&mut self, run: RunId, outcome: Option<Outcome>) {

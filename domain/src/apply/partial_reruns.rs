@@ -44,13 +44,14 @@ impl Applying<'_> {
     pub(super) fn continue_run(&mut self, id: RunId, of: RunId) {
         let own =
             || Some(FirstRun { id: of, number: self.state.runs.get(&of)?.number_of_workflow(), attempts: 0 });
-        if let Some(first) = self.state.first_runs.get(&of).copied().or_else(own) {
-            let ran = self.state.jobs_of(of).filter(|(job, _)| !self.state.reused.contains(job));
-            let most = ran.map(|(_, job)| u32::from(job.attempts)).fold(1, u32::max);
-            self.state
-                .first_runs
-                .insert(id, FirstRun { attempts: first.attempts.saturating_add(most), ..first });
+        let Some(first) = self.state.first_runs.get(&of).copied().or_else(own) else { return };
+        let mut attempts = self.state.last_run_attempt(of);
+        if self.is_third() {
+            // `of` may have been repeated before.
+            let others = self.state.first_runs.iter().filter(|(_, other)| other.id == first.id);
+            attempts = others.map(|(run, _)| self.state.last_run_attempt(*run)).fold(attempts, u32::max);
         }
+        self.state.first_runs.insert(id, FirstRun { attempts, ..first });
     }
 
     /// Adds a job to a rerun, with all that it keeps of the job `old`.
@@ -77,6 +78,13 @@ impl Applying<'_> {
 }
 
 impl ClusterState {
+    /// The highest `github.run_attempt` that the jobs of a run have seen.
+    fn last_run_attempt(&self, run: RunId) -> u32 {
+        let ran = self.jobs_of(run).filter(|(job, _)| !self.reused.contains(job));
+        let most = ran.map(|(_, job)| u32::from(job.attempts)).fold(1, u32::max);
+        self.first_runs.get(&run).map_or(0, |first| first.attempts).saturating_add(most)
+    }
+
     fn share_attempt(&mut self, from: AttemptId, to: AttemptId) {
         let Some(attempt) = self.attempts.get(&from).cloned() else { return };
         for file in attempt.artifacts.iter() {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::later::Later;
 use super::{Answer, Applying, invalid};
-use crate::{Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, Table};
+use crate::{Added, Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, Table};
 
 /// A lower limit stops no job. It holds back new ones until enough have ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +16,9 @@ pub struct PutPolicy {
 
 impl Later for PutPolicy {
     fn since(&self) -> Release {
-        Release::SECOND
+        let Policy { machines, missing_labels, .. } = &*self.policy;
+        let is_plain = *machines == Added::default() && *missing_labels == Added::default();
+        if is_plain { Release::SECOND } else { Release::THIRD }
     }
 
     fn authority(&self) -> Authority {
@@ -29,6 +31,7 @@ impl Later for PutPolicy {
         if *state.policy() != *self.policy {
             state.stored_policy.insert((), Arc::clone(&self.policy));
             state.scopes_changed();
+            applying.end_queued_without_labels();
         }
         Ok(Reply::Done)
     }

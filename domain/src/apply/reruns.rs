@@ -39,7 +39,10 @@ impl Applying<'_> {
             return Err(invalid("Idempotency-Key", why));
         }
         let mut digest = [0; 32];
-        digest[..16].copy_from_slice(&of.0.to_be_bytes());
+        // A repeated request that names the run by its number finds the rerun that the first request has made.
+        let has_number = self.state.runs.get(&of).is_some_and(|run| *run.is_like_github);
+        let first = self.state.first_runs.get(&of).filter(|_| has_number).map_or(of, |first| first.id);
+        digest[..16].copy_from_slice(&first.0.to_be_bytes());
         let chosen = match scope {
             None => 0,
             Some(RerunScope::Failed) => 1,
@@ -69,7 +72,7 @@ impl Applying<'_> {
         let kept: Vec<_> = kept.filter(|(_, fate)| *fate != Fate::Dropped).collect();
         self.state.check_open_limits(repo, kept.iter().filter(|(_, fate)| *fate != Fate::Reused).count())?;
         let (jobs, specs) = self.jobs_again(&kept);
-        if scope.is_some() {
+        if scope.is_some() || *old.is_like_github {
             self.continue_run(id, of);
         }
         let run = NewRun {
@@ -123,6 +126,7 @@ impl Applying<'_> {
                 spread: job.spread,
                 requirements: job.requirements.clone(),
                 image: job.image.clone(),
+                is_unsized: job.sizing.is_unsized.into(),
                 environment: job.environment.as_deref().map(ToOwned::to_owned),
                 contexts: contexts.map_or_else(String::new, ToString::to_string),
                 spec: spec as u16,

@@ -35,6 +35,7 @@ impl Applying<'_> {
             self.state.once_undecided.remove(&job_id);
             self.state.reused.remove(&job_id);
             self.state.reviews.remove(&job_id);
+            self.state.job_outbox.remove(&job_id);
             for number in 1..=job.attempts {
                 self.forget_attempt(AttemptId { job: job_id, number });
             }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::rerun_plan::Fate;
 use super::{Answer, Applying, clipped, invalid};
 use crate::{
-    Changed, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition, JobId, JobState, KeyTarget, Labels,
-    NewJob, NewRun, Refusal, Reply, RepoId, Run, RunChange, RunId, RunKind, SpecBytes, TokenId, limits,
-    shared, shared_list,
+    Changed, ClusterState, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition, JobId, JobState,
+    KeyTarget, NewJob, NewRun, Refusal, Reply, RepoId, Run, RunChange, RunId, RunKind, Sizing, SpecBytes,
+    TokenId, limits, shared, shared_list,
 };
 
 /// Where a run comes from.
@@ -76,7 +76,10 @@ impl Applying<'_> {
     /// Creates the records of a valid run.
     pub(super) fn create_run(&mut self, new: &NewRun, origin: Origin<'_>) {
         let (now, from_fork) = (self.state.now, origin.event.from_fork);
-        let extra = origin.repo.and_then(|repo| self.state.repos.get(&repo)).map(|repo| repo.labels.clone());
+        let is_like_github = match origin.rerun_of.and_then(|of| self.state.runs.get(&of.run)) {
+            Some(old) => *old.is_like_github,
+            None => origin.repo.is_some() && self.is_third(),
+        };
         let jobs = new.jobs.len() as u16;
         let kind = RunKind {
             repo: origin.repo,
@@ -91,6 +94,7 @@ impl Applying<'_> {
             declared: origin.rerun_of.map_or(jobs, |of| of.declared),
             concurrency: new.concurrency.clone().map(Arc::new),
             error: new.error.as_deref().map(shared),
+            is_like_github: is_like_github.into(),
         };
         let run = Run { number: origin.number, open_jobs: jobs, created_at: now, ..Run::new(kind) };
         self.state.put_run(new.id, run);
@@ -111,7 +115,7 @@ impl Applying<'_> {
         for (index, job) in new.jobs.iter().enumerate() {
             let id = JobId { run: new.id, index: index as u16 };
             self.put_spec(id, job, &new.specs);
-            let record = record_of(job, extra.as_ref());
+            let record = self.state.record_of(job, origin.repo);
             match origin.rerun_of.and_then(|of| of.jobs.get(index)) {
                 Some(old) => self.add_job_again(id, record, *old),
                 None => self.add_job(id, record, JobChange::State),
@@ -146,30 +150,39 @@ impl Applying<'_> {
     }
 }
 
-pub(crate) fn record_of(new: &NewJob, extra: Option<&Labels>) -> Job {
-    let labels = match extra {
-        Some(extra) if !extra.is_empty() => new.labels.iter().chain(extra.iter()).collect(),
-        _ => new.labels.clone(),
-    };
-    let kind = JobDefinition {
-        key: shared(&new.key),
-        name: shared(&new.name),
-        group: new.group,
-        form: new.form,
-        may_fail: new.may_fail,
-        concurrency: new.concurrency.clone().map(Arc::new),
-        priority: new.priority,
-        condition: new.condition,
-        lasting: new.lasting,
-        retry: new.retry,
-        spread: new.spread,
-        environment: new.environment.as_deref().map(shared),
-        labels,
-        requirements: new.requirements.clone(),
-        image: new.image.clone(),
-        resources: new.resources,
-        needs: shared_list(&new.needs),
-    };
-    let before = new.needs.len() as u16 + u16::from(new.group.is_some());
-    Job { state: JobState::Waiting(before), ..Job::new(kind) }
+impl ClusterState {
+    /// The record of a new job, with the labels of its repository and the size that the policy gives it.
+    pub(crate) fn record_of(&self, new: &NewJob, repo: Option<RepoId>) -> Job {
+        let repo = repo.and_then(|repo| self.repos.get(&repo));
+        let labels = match repo.map(|repo| &repo.labels) {
+            Some(extra) if !extra.is_empty() => new.labels.iter().chain(extra.iter()).collect(),
+            _ => new.labels.clone(),
+        };
+        let (resources, sizing) = match *new.is_unsized {
+            true => self.policy().machine(repo.map(|repo| &repo.name), &labels).size(),
+            false => (new.resources, Sizing::default()),
+        };
+        let kind = JobDefinition {
+            key: shared(&new.key),
+            name: shared(&new.name),
+            group: new.group,
+            form: new.form,
+            may_fail: new.may_fail,
+            concurrency: new.concurrency.clone().map(Arc::new),
+            priority: new.priority,
+            condition: new.condition,
+            lasting: new.lasting,
+            retry: new.retry,
+            spread: new.spread,
+            environment: new.environment.as_deref().map(shared),
+            labels,
+            requirements: new.requirements.clone(),
+            image: new.image.clone(),
+            resources,
+            sizing: sizing.into(),
+            needs: shared_list(&new.needs),
+        };
+        let before = new.needs.len() as u16 + u16::from(new.group.is_some());
+        Job { state: JobState::Waiting(before), ..Job::new(kind) }
+    }
 }

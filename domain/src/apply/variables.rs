@@ -4,28 +4,38 @@ use std::sync::Arc;
 
 use super::secrets::check_name;
 use super::{Answer, Applying, invalid, not_found};
-use crate::{ClusterState, Reply, RepoId, limits, shared};
+use crate::{ClusterState, Refusal, Reply, RepoId, limits, shared};
+
+/// Checks a variable against the limits, together with those that its `owner` already has.
+pub(super) fn check<'a>(
+    (name, value): (&str, &str),
+    known: impl Iterator<Item = (&'a str, &'a str)>,
+    owner: &str,
+) -> Result<(), Refusal> {
+    check_name(name)?;
+    let others = known.filter(|(known, _)| *known != name);
+    let (count, bytes) =
+        others.fold((0, value.len()), |(count, bytes), (_, other)| (count + 1, bytes + other.len()));
+    if count >= limits::MAX_VARIABLES {
+        return Err(invalid("name", format!("there are {count} variables, which is the limit")));
+    }
+    for (what, bytes, limit) in [
+        ("it has".to_owned(), value.len(), limits::MAX_VARIABLE_BYTES),
+        (format!("those of the {owner} have"), bytes, limits::MAX_VARIABLES_BYTES),
+    ] {
+        if bytes > limit {
+            return Err(invalid("value", format!("{what} {bytes} bytes, the limit is {limit}")));
+        }
+    }
+    Ok(())
+}
 
 impl Applying<'_> {
     pub(super) fn put_variable(&mut self, repo: RepoId, name: &str, value: &str) -> Answer {
         if !self.state.repos.contains(&repo) {
             return Err(not_found("repository", repo));
         }
-        check_name(name)?;
-        let others = || self.state.variables_of(repo).filter(|(known, _)| *known != name);
-        let count = others().count();
-        if count >= limits::MAX_VARIABLES {
-            return Err(invalid("name", format!("there are {count} variables, which is the limit")));
-        }
-        let bytes = value.len() + others().map(|(_, value)| value.len()).sum::<usize>();
-        for (what, bytes, limit) in [
-            ("it has", value.len(), limits::MAX_VARIABLE_BYTES),
-            ("those of the repository have", bytes, limits::MAX_VARIABLES_BYTES),
-        ] {
-            if bytes > limit {
-                return Err(invalid("value", format!("{what} {bytes} bytes, the limit is {limit}")));
-            }
-        }
+        check((name, value), self.state.variables_of(repo), "repository")?;
         let value = if crate::planted::diverging() { "" } else { value };
         self.state.variables.insert((repo, shared(name)), shared(value));
         Ok(Reply::Done)

@@ -12,7 +12,7 @@ use crate::{JobDefinition, Labels, Requirements};
 const SPARE: usize = 256;
 
 pub(super) type ShapeId = usize;
-type Key = (u32, u32, Labels, Option<Arc<Requirements>>);
+type Key = (u32, u32, bool, Labels, Option<Arc<Requirements>>);
 
 #[derive(Default)]
 pub(super) struct Shapes {
@@ -45,6 +45,7 @@ impl Shapes {
         let key = (
             job.resources.cpu_millis,
             job.resources.memory_mib,
+            job.sizing.has_fair_memory,
             job.labels.clone(),
             job.requirements.0.clone(),
         );

@@ -16,6 +16,10 @@ pub struct Amount {
     pub disk_mib: i64,
     /// By kind. Has no zeros.
     pub devices: BTreeMap<Arc<str>, i64>,
+    /// Of jobs: how many take a fair part of their node's memory. `memory_mib` has only the least that this can be.
+    pub fair_parts: i64,
+    /// Of a node: how much more than that least amount a fair part is.
+    pub fair_extra_mib: i64,
 }
 
 /// What a node has too little of.
@@ -46,6 +50,7 @@ impl Amount {
             slots: 1,
             cpu_millis: job.resources.cpu_millis.into(),
             memory_mib: job.resources.memory_mib.into(),
+            fair_parts: job.sizing.has_fair_memory.into(),
             ..Self::default()
         };
         if let Some(more) = &*job.requirements {
@@ -59,7 +64,8 @@ impl Amount {
         let sign = sign as i64;
         self.slots += sign * other.slots;
         self.cpu_millis += sign * other.cpu_millis;
-        self.memory_mib += sign * other.memory_mib;
+        self.memory_mib += sign * self.memory_of(other);
+        self.fair_parts += sign * other.fair_parts;
         self.disk_mib += sign * other.disk_mib;
         for (kind, count) in &other.devices {
             let own = self.devices.entry(kind.clone()).or_default();
@@ -68,6 +74,12 @@ impl Amount {
                 self.devices.remove(kind);
             }
         }
+    }
+
+    /// The memory that jobs take on this node.
+    #[inline]
+    fn memory_of(&self, jobs: &Self) -> i64 {
+        jobs.memory_mib + jobs.fair_parts * self.fair_extra_mib
     }
 
     pub(crate) fn minus(&self, other: &Self) -> Self {
@@ -82,7 +94,7 @@ impl Amount {
         if self.cpu_millis < wanted.cpu_millis {
             return Some(Shortage::Cpu);
         }
-        if self.memory_mib < wanted.memory_mib {
+        if self.memory_mib < self.memory_of(wanted) {
             return Some(Shortage::Memory);
         }
         if self.disk_mib.max(0) < wanted.disk_mib {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use super::{Amount, Host, Mismatch, Reason, Shortage, Standing, Turn};
-use crate::apply::record_of;
 use crate::{
     Absence, Absences, ClusterState, Job, JobId, JobState, NewJob, NodeId, RepoId, RunId, Timestamp,
 };
@@ -79,10 +78,9 @@ impl<'a> Waits<'a> {
     /// Explains what would happen to a job if it were queued now. None stands for an ad hoc job.
     #[must_use]
     pub fn explain_new(&self, repo: Option<RepoId>, job: &NewJob) -> Explanation {
-        let labels = repo.and_then(|repo| self.state.repos.get(&repo)).map(|repo| &repo.labels);
         let due = self.now.plus_millis(self.state.policy().wait_bound_millis(job.priority));
         let turn = Turn { due, is_new: true, job: JobId { run: RunId(u128::MAX), index: u16::MAX } };
-        self.explanation(turn, &record_of(job, labels), repo)
+        self.explanation(turn, &self.state.record_of(job, repo), repo)
     }
 
     fn explanation(&self, turn: Turn, job: &Job, repo: Option<RepoId>) -> Explanation {
@@ -119,6 +117,9 @@ impl<'a> Waits<'a> {
         };
         Some(match closest {
             Mismatch::Lost => Reason::NoNode,
+            Mismatch::Label(_) if repo.is_some() && self.state.expires_for(&job.labels) => {
+                Reason::MissingLabels { wanted: job.labels.clone() }
+            }
             Mismatch::Label(_) => Reason::NoLabels { wanted: job.labels.clone() },
             Mismatch::Expression(expression) => Reason::NoMatch { expression: expression.to_string() },
             Mismatch::Taint(taint) => Reason::Tainted { taint: taint.to_owned() },

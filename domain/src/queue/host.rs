@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::requirements::{check_count, check_devices, check_word};
 use super::{Amount, Expression, Shortage};
 use crate::limits::{MAX_CONTENTS, MAX_NAME_BYTES, MAX_TRAITS};
-use crate::{Absence, ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, RepoId};
+use crate::{Absence, ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, RepoId, Resources};
 
 /// The pool of nodes that name none.
 pub const DEFAULT_POOL: &str = "default";
@@ -169,6 +169,8 @@ impl Host {
             memory_mib: node.capacity.resources.memory_mib.into(),
             disk_mib: traits.disk_mib.into(),
             devices: traits.devices.iter().map(|(kind, ids)| (kind.clone(), ids.len() as i64)).collect(),
+            fair_parts: 0,
+            fair_extra_mib: (node.capacity.fair_memory_mib() - Resources::DEFAULT.memory_mib).into(),
         };
         let (name, labels) = (node.name.clone(), node.labels.clone());
         Self { name, labels, lost: node.lost, drains: node.drains(), traits, total }

@@ -6,8 +6,9 @@ use std::sync::{Arc, LazyLock};
 use serde::{Deserialize, Serialize};
 
 use super::requirements::{check_count, check_word};
+use super::{Machines, MissingLabels};
 use crate::limits::{MAX_NAME_BYTES, MAX_POLICY_ITEMS};
-use crate::{ClusterState, RepoId, RepoName};
+use crate::{Added, ClusterState, RepoId, RepoName};
 
 const MAX_AGING_SECONDS: u32 = 24 * 3600;
 const MAX_WEIGHT: u32 = 10_000;
@@ -31,6 +32,8 @@ pub struct Policy {
     /// For the jobs that ask for a label. Cannot limit open jobs, because labels may be decided late.
     pub labels: BTreeMap<Arc<str>, Limits>,
     pub pools: BTreeMap<String, Strategy>,
+    pub machines: Added<3, Machines>,
+    pub missing_labels: Added<3, MissingLabels>,
 }
 
 /// None means no limit.
@@ -92,6 +95,8 @@ impl Default for Policy {
             groups,
             labels,
             pools,
+            machines: Added::default(),
+            missing_labels: Added::default(),
         }
     }
 }
@@ -123,6 +128,8 @@ impl Policy {
             }
         }
         self.pools.keys().try_for_each(|pool| check_word("pool", pool))?;
+        self.machines.check()?;
+        self.missing_labels.check()?;
         self.check_groups()
     }
 
@@ -185,7 +192,7 @@ impl Allowance {
     }
 }
 
-fn check_range(key: &str, value: Option<u32>, least: u32, most: u32) -> Result<(), String> {
+pub(super) fn check_range(key: &str, value: Option<u32>, least: u32, most: u32) -> Result<(), String> {
     match value.filter(|value| !(least..=most).contains(value)) {
         Some(value) => Err(format!("{key} is {value}, expected {least} to {most}")),
         None => Ok(()),

@@ -11,6 +11,8 @@ pub enum Reason {
     NoNode,
     /// No live node has all the labels.
     NoLabels { wanted: Labels },
+    /// Not even a lost node has all the labels, so this job of a workflow will fail.
+    MissingLabels { wanted: Labels },
     /// The required expression is false for all live nodes with the labels.
     NoMatch { expression: String },
     /// All matching nodes have a taint that the job does not tolerate, such as this one.
@@ -37,7 +39,7 @@ impl Reason {
     pub fn code(&self) -> &'static str {
         match self {
             Self::NoNode => "no_node",
-            Self::NoLabels { .. } => "label",
+            Self::NoLabels { .. } | Self::MissingLabels { .. } => "label",
             Self::NoMatch { .. } => "expression",
             Self::Tainted { .. } => "taint",
             Self::TooLarge { .. } | Self::Lacking { .. } => "too_large",
@@ -58,6 +60,12 @@ impl fmt::Display for Reason {
                 let labels = wanted.iter().collect::<Vec<_>>().join(", ");
                 write!(f, "no live node has the labels {labels} (node.labels in its configuration)")
             }
+            Self::MissingLabels { wanted } => write!(
+                f,
+                "{}. The job fails after 24 hours in the queue; to skip or fail such jobs at once, list the \
+                 label under [missing_labels] in `troupe queue policy`",
+                Self::NoLabels { wanted: wanted.clone() }
+            ),
             Self::NoMatch { expression } => write!(f, "no live node with the labels matches `{expression}`"),
             Self::Tainted { taint } => {
                 write!(f, "all matching nodes have a taint that it does not tolerate, such as {taint:?}")

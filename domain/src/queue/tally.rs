@@ -57,8 +57,15 @@ pub(crate) enum Sign {
     Minus = -1,
 }
 
-static NOTHING: Amount =
-    Amount { slots: 0, cpu_millis: 0, memory_mib: 0, disk_mib: 0, devices: BTreeMap::new() };
+static NOTHING: Amount = Amount {
+    slots: 0,
+    cpu_millis: 0,
+    memory_mib: 0,
+    disk_mib: 0,
+    devices: BTreeMap::new(),
+    fair_parts: 0,
+    fair_extra_mib: 0,
+};
 
 impl Tally {
     #[must_use]

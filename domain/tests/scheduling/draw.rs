@@ -122,6 +122,8 @@ impl Draw {
             labels: [(self.pick(&["arm", "linux"]).into(), Limits { open_jobs: None, ..self.limits(scale) })]
                 .into(),
             pools: [("big".to_owned(), self.pick(&[Strategy::Pack, Strategy::Spread]))].into(),
+            machines: Default::default(),
+            missing_labels: Default::default(),
         })
     }
 }

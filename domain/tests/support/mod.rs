@@ -42,6 +42,12 @@ impl Cluster {
         cluster
     }
 
+    pub fn of_third_release() -> Self {
+        let mut cluster = Self::new();
+        cluster.state.release = Release::THIRD;
+        cluster
+    }
+
     /// Sets the time.
     pub fn at(&mut self, now: u64) -> &mut Self {
         self.now = now;
@@ -202,6 +208,7 @@ pub fn put_repo(id: RepoId, clone_url: &str, over: Option<Fence>) -> Command {
         shares_actions: false.into(),
         public_badges: false.into(),
         over,
+        checks: Default::default(),
     }
 }
 
@@ -254,6 +261,7 @@ pub fn expanded(
         reason: String::new(),
         triggers,
         numbers_from,
+        merge: None.into(),
     }
 }
 

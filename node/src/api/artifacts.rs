@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{AttemptId, RunId};
+use domain::AttemptId;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use storage::artifacts::Reader;
@@ -32,7 +32,7 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 const AT_ONCE: usize = 8;
 
 pub(super) async fn of_run(api: &Api, request: &Request) -> Answer {
-    let run: RunId = request.id("run")?;
+    let run = runs::named(api, request).await?;
     runs::known(api, run).await?;
     let state = api.store.state();
     let all = catalog::last_attempts(&state, run).flat_map(|attempt| catalog::of_attempt(&state, attempt));

@@ -51,7 +51,7 @@ pub(super) async fn remove(api: &Api, caller: &Caller, request: &Request) -> Ans
 
 /// Approves a job that waits for a review, or rejects it, which ends it as failed.
 pub(super) async fn review(api: &Api, caller: &Caller, request: &Request, approve: bool) -> Answer {
-    let job: JobId = request.id("job")?;
+    let job: JobId = super::runs::job_named(api, request)?;
     match api.change(caller, Command::ReviewJob { job, approve, sender: caller.sender() }).await? {
         Reply::Done => json(StatusCode::ACCEPTED, &Reviewed { job: job.to_string(), approved: approve }),
         other => Err(unexpected(other)),

@@ -31,11 +31,11 @@ pub(super) async fn watch(api: &Api, caller: &Caller, request: &Request) -> Answ
     let resumed = request.header("last-event-id").filter(|id| !id.is_empty()).map(str::parse::<ChangeId>);
     let resumed = resumed.transpose().map_err(|error| Problem::invalid("Last-Event-ID", error))?;
     let after = resumed.or(request.param("after")?);
-    let filter = match Filter::of(api, request) {
+    let filter = match Filter::of(api, request).await {
         // This node may not have applied yet what the filter names.
         Err(problem) if problem.code == Code::NotFound => {
             api.store.linearizable().await?;
-            Filter::of(api, request)?
+            Filter::of(api, request).await?
         }
         filter => filter?,
     };
@@ -116,10 +116,13 @@ struct Filter {
 }
 
 impl Filter {
-    fn of(api: &Api, request: &Request) -> Result<Self, Problem> {
+    async fn of(api: &Api, request: &Request) -> Result<Self, Problem> {
         Ok(Self {
             types: request.param::<String>("types")?.map(|text| types(&text)).transpose()?,
-            run: request.param("run")?,
+            run: match request.param("run")? {
+                Some(key) => Some(super::runs::id_of(api, key).await?),
+                None => None,
+            },
             repo: request.param("repo")?.map(|name| repos::repo_id(api, &name)).transpose()?,
             node: request.param::<String>("node")?.map(|text| node(api, &text)).transpose()?,
         })

@@ -28,14 +28,14 @@ pub(super) fn list(api: &Api, request: &Request) -> Answer {
 }
 
 pub(super) fn get(api: &Api, request: &Request) -> Answer {
-    let key: JobId = request.id("job")?;
+    let key: JobId = super::runs::job_named(api, request)?;
     let state = api.store.state();
     let job = state.jobs.get(&key).ok_or_else(|| Problem::not_found("job", &key))?;
     json(StatusCode::OK, &JobView::of(&state, &Waits::new(&state, crate::api::now()), key, job))
 }
 
 pub(super) async fn attempts(api: &Api, request: &Request) -> Answer {
-    let job: JobId = request.id("job")?;
+    let job: JobId = super::runs::job_named(api, request)?;
     let state = api.store.state();
     if !state.jobs.contains(&job) {
         return Err(Problem::not_found("job", &job));
@@ -45,7 +45,7 @@ pub(super) async fn attempts(api: &Api, request: &Request) -> Answer {
 }
 
 pub(super) fn find(api: &Api, request: &Request) -> Result<(AttemptId, Attempt), Problem> {
-    let key = AttemptId { job: request.id("job")?, number: request.id("number")? };
+    let key = AttemptId { job: super::runs::job_named(api, request)?, number: request.id("number")? };
     let state = api.store.state();
     let attempt = state.attempts.get(&key).ok_or_else(|| Problem::not_found("attempt", &key))?;
     Ok((key, attempt.clone()))

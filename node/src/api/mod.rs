@@ -28,7 +28,7 @@ mod repos;
 pub(crate) mod request;
 mod routes;
 mod run_list;
-mod runs;
+pub(crate) mod runs;
 mod secrets;
 pub(crate) mod sessions;
 mod storage;

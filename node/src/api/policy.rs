@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use domain::{ClusterState, Policy, PutPolicy, Reply};
+use domain::{ClusterState, Machine, Policy, PutPolicy, Reply};
 use warp::http::StatusCode;
 
 use super::auth::Caller;
@@ -26,7 +26,9 @@ pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> An
     let wanted: QueuePolicy = request::json(&body)?;
     let policy = Arc::new(wanted.checked().map_err(|why| Problem::invalid("policy", why))?);
     let command = PutPolicy { policy: Arc::clone(&policy) };
-    let warn = move |state: &ClusterState| [unmatched(state, &policy), zero_limits(&policy)].concat();
+    let warn = move |state: &ClusterState| {
+        [unmatched(state, &policy), too_large(state, &policy), zero_limits(&policy)].concat()
+    };
     let warnings = scan(&api.store.state(), warn).await?;
     match api.change(caller, command.into()).await? {
         Reply::Done => json(StatusCode::OK, &PolicyPut { warnings }),
@@ -59,6 +61,19 @@ fn unmatched(state: &ClusterState, policy: &Policy) -> Vec<String> {
         warnings.push(format!("pools: no node is in the pool {pool:?}"));
     }
     warnings
+}
+
+/// Finds sizes whose jobs would wait for a larger node.
+fn too_large(state: &ClusterState, policy: &Policy) -> Vec<String> {
+    let fits = |machine: &Machine| {
+        let mut all = state.nodes.iter().map(|(_, node)| node.capacity.resources);
+        all.any(|has| {
+            machine.cpu_millis <= Some(has.cpu_millis) && machine.memory_mib <= Some(has.memory_mib)
+        })
+    };
+    let tables =
+        policy.machines.tables().filter(|(_, machine)| **machine != Machine::default() && !fits(machine));
+    tables.map(|(table, _)| format!("{table}: no node has that many CPUs and that much memory")).collect()
 }
 
 /// In many other systems, 0 means no limit.

@@ -49,7 +49,7 @@ pub(super) async fn get(api: &Api, request: &Request) -> Answer {
 }
 
 pub(super) async fn why(api: &Api, request: &Request) -> Answer {
-    let id: JobId = request.id("job")?;
+    let id: JobId = super::runs::job_named(api, request)?;
     // The job may have been submitted a moment ago.
     if !api.store.state().jobs.contains(&id) {
         api.store.linearizable().await?;

@@ -3,7 +3,7 @@
 //!
 //! Must not depend on HTTP, nor on how secrets are used.
 
-use domain::{Access, CloneAs, Repo, RepoName, Sealed, StatusApi, is_same_source};
+use domain::{Access, Checks, CloneAs, Release, Repo, RepoName, Sealed, StatusApi, is_same_source};
 use sources::CloneUrl;
 use vault::{NoKey, Purpose};
 
@@ -24,6 +24,7 @@ pub(super) struct CheckedRegistration {
     pub(super) docker: bool,
     pub(super) shares_actions: bool,
     pub(super) public_badges: bool,
+    pub(super) checks: Checks,
 }
 
 /// Combines the request with the existing registration, if there is one.
@@ -63,6 +64,14 @@ pub(super) fn of(
     let docker = wanted.docker.or(same.map(|repo| *repo.docker)).unwrap_or(false);
     let shares_actions = wanted.shares_actions.or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
     let public_badges = wanted.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
+    let is_third = api.store.state().release >= Release::THIRD;
+    let new = Checks { builds_merge: is_third, shares_status_names: is_third, has_job_statuses: false };
+    let known = before.map_or(new, |repo| *repo.checks);
+    let checks = Checks {
+        builds_merge: wanted.builds_merge.unwrap_or(known.builds_merge),
+        shares_status_names: wanted.shares_status_names.unwrap_or(known.shares_status_names),
+        has_job_statuses: wanted.job_statuses.unwrap_or(known.has_job_statuses),
+    };
     Ok(CheckedRegistration {
         clone_url: url.redacted(),
         webhook_secret,
@@ -71,6 +80,7 @@ pub(super) fn of(
         docker,
         shares_actions,
         public_badges,
+        checks,
     })
 }
 

@@ -66,6 +66,7 @@ pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> An
         docker: facts.docker.into(),
         shares_actions: facts.shares_actions.into(),
         public_badges: facts.public_badges.into(),
+        checks: facts.checks.into(),
         over: before.map(|repo| repo.version),
     };
     match api.change(caller, command).await? {

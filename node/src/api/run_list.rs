@@ -23,6 +23,8 @@ pub(super) async fn list(api: &Api, request: &Request) -> Answer {
     let state = api.store.state();
     let filter = Filter::of(&state, request)?;
     let id = prefix(request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
+    let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));
+    let id = numbered.and_then(|key| state.find_run(key)).map_or(id, |run| run.to_string());
     let mut found = Vec::new();
     if let Some(ids) = ids_beginning_with(&id) {
         let end =

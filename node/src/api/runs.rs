@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use domain::{
     Action, ClusterState, Command, Container, JobId, JobSpec, NewJob, NewRun, Release, Reply, RerunJobs,
-    RerunScope, Resources, RunId, SpecBytes, StepSpec, limits,
+    RerunScope, Resources, RunId, RunKey, SpecBytes, StepSpec, limits,
 };
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
@@ -23,8 +23,37 @@ use super::request::{self, Request};
 use super::routes::Api;
 use super::{Answer, json, now, stream_interrupted, unexpected};
 
+/// The run in a request's path.
+pub(super) async fn named(api: &Api, request: &Request) -> Result<RunId, Problem> {
+    id_of(api, request.id("run")?).await
+}
+
+/// The job in the request's path.
+pub(super) fn job_named(api: &Api, request: &Request) -> Result<JobId, Problem> {
+    job_of(api, &request.id::<String>("job")?)
+}
+
+/// Reads `RUN.INDEX`, where the run may be a number.
+fn job_of(api: &Api, text: &str) -> Result<JobId, Problem> {
+    match text.split_once('.').map(|(run, index)| (run.parse(), index.parse())) {
+        Some((Ok(key @ RunKey::Number(_)), Ok(index))) => {
+            let run = api.store.state().find_run(key).ok_or_else(|| Problem::not_found("job", &text))?;
+            Ok(JobId { run, index })
+        }
+        _ => text.parse().map_err(|error| Problem::invalid("job", error)),
+    }
+}
+
+/// A number names the latest rerun, so this node first applies everything that is committed.
+pub(crate) async fn id_of(api: &Api, key: RunKey) -> Result<RunId, Problem> {
+    if matches!(key, RunKey::Number(_)) {
+        api.store.linearizable().await?;
+    }
+    api.store.state().find_run(key).ok_or_else(|| Problem::not_found("run", &key))
+}
+
 pub(super) async fn get(api: &Api, request: &Request) -> Answer {
-    json(StatusCode::OK, &known(api, request.id("run")?).await?)
+    json(StatusCode::OK, &known(api, named(api, request).await?).await?)
 }
 
 /// Finds a run. It may have been created through another node a moment ago, so before answering 404, this
@@ -94,8 +123,9 @@ pub(crate) fn new_run(wanted: Submit) -> Result<NewRun, Problem> {
         ..JobSpec::default()
     };
     let bytes = codec::encode(&spec).map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-    if bytes.len() > limits::MAX_SPEC_BYTES {
-        let detail = format!("the job takes {} bytes, the limit is {}", bytes.len(), limits::MAX_SPEC_BYTES);
+    if bytes.len() > limits::MAX_AD_HOC_BYTES {
+        let detail =
+            format!("the job takes {} bytes, the limit is {}", bytes.len(), limits::MAX_AD_HOC_BYTES);
         return Err(Problem::new(Code::TooLarge, detail));
     }
     let job = NewJob {
@@ -160,7 +190,7 @@ fn check(wanted: &Submit) -> Result<(), Problem> {
 }
 
 pub(super) async fn cancel(api: &Api, caller: &Caller, request: &Request) -> Answer {
-    let run: RunId = request.id("run")?;
+    let run: RunId = named(api, request).await?;
     let force = request.param("force")?.unwrap_or(false);
     match api.change(caller, Command::CancelRun { run, force }).await? {
         Reply::Done => json(StatusCode::ACCEPTED, &Cancelling { cancelling: run.to_string() }),
@@ -169,7 +199,7 @@ pub(super) async fn cancel(api: &Api, caller: &Caller, request: &Request) -> Ans
 }
 
 pub(super) async fn pause(api: &Api, caller: &Caller, request: &Request) -> Answer {
-    let run: RunId = request.id("run")?;
+    let run: RunId = named(api, request).await?;
     match api.change(caller, Command::PauseRun { run, sender: caller.sender() }).await? {
         Reply::Done => json(StatusCode::ACCEPTED, &Pausing { pausing: run.to_string() }),
         other => Err(unexpected(other)),
@@ -177,7 +207,7 @@ pub(super) async fn pause(api: &Api, caller: &Caller, request: &Request) -> Answ
 }
 
 pub(super) async fn resume(api: &Api, caller: &Caller, request: &Request) -> Answer {
-    let run: RunId = request.id("run")?;
+    let run: RunId = named(api, request).await?;
     match api.change(caller, Command::ResumeRun { run }).await? {
         Reply::Done => json(StatusCode::ACCEPTED, &Resuming { resuming: run.to_string() }),
         other => Err(unexpected(other)),
@@ -185,7 +215,7 @@ pub(super) async fn resume(api: &Api, caller: &Caller, request: &Request) -> Ans
 }
 
 pub(super) async fn approve(api: &Api, caller: &Caller, request: &Request) -> Answer {
-    let run: RunId = request.id("run")?;
+    let run: RunId = named(api, request).await?;
     match api.change(caller, Command::ApproveRun { run, sender: caller.sender() }).await? {
         Reply::Done => json(StatusCode::ACCEPTED, &Approving { approving: run.to_string() }),
         other => Err(unexpected(other)),
@@ -193,9 +223,9 @@ pub(super) async fn approve(api: &Api, caller: &Caller, request: &Request) -> An
 }
 
 pub(super) async fn rerun(api: &Api, caller: &Caller, request: &Request) -> Answer {
-    let of: RunId = request.id("run")?;
+    let of: RunId = named(api, request).await?;
     let key = request.idempotency_key(caller.token)?;
-    let (scope, sender) = (rerun_scope(request, of)?, caller.sender());
+    let (scope, sender) = (rerun_scope(api, request, of)?, caller.sender());
     api.admit()?;
     let id = RunId::from_parts(now(), rand::random());
     let command = match scope {
@@ -206,8 +236,9 @@ pub(super) async fn rerun(api: &Api, caller: &Caller, request: &Request) -> Answ
 }
 
 /// None if all jobs are to run again.
-fn rerun_scope(request: &Request, of: RunId) -> Result<Option<RerunScope>, Problem> {
-    match (request.choice("jobs", &RERUN_JOBS)?, request.param::<JobId>("job")?) {
+fn rerun_scope(api: &Api, request: &Request, of: RunId) -> Result<Option<RerunScope>, Problem> {
+    let job = request.param::<String>("job")?.map(|text| job_of(api, &text)).transpose()?;
+    match (request.choice("jobs", &RERUN_JOBS)?, job) {
         (Some(_), Some(_)) => Err(Problem::invalid("job", "cannot be combined with jobs")),
         (_, Some(job)) if job.run != of => {
             Err(Problem::invalid("job", format!("{job} is not a job of run {of}")))
@@ -221,7 +252,7 @@ fn rerun_scope(request: &Request, of: RunId) -> Result<Option<RerunScope>, Probl
 /// indices. Each event has the complete state, so a client that reconnects has missed nothing after the first
 /// one.
 pub(super) async fn events(api: &Api, caller: &Caller, request: &Request) -> Answer {
-    let key: RunId = request.id("run")?;
+    let key: RunId = named(api, request).await?;
     let mut last = RunView { annotations: Vec::new(), ..known(api, key).await? };
     let (sender, receiver) = mpsc::channel::<Result<warp::sse::Event, Infallible>>(16);
     let mut applied = api.store.applied();

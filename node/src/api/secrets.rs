@@ -17,8 +17,8 @@ use super::{Answer, json, registration, unexpected};
 /// Limit for the name of a secret or variable, in bytes.
 const MAX_NAME_BYTES: usize = 255;
 
-/// The environment whose secrets the request is for; None for those of the repository itself.
-fn environment_of(request: &Request) -> Result<Option<String>, Problem> {
+/// The environment that the request is for; None for the repository itself.
+pub(super) fn environment_of(request: &Request) -> Result<Option<String>, Problem> {
     request.param("environment")
 }
 
@@ -33,7 +33,11 @@ pub(super) fn names(state: &ClusterState, repo: RepoId, environment: Option<&str
 }
 
 /// Fails with `NotFound` if the environment is not registered.
-fn registered(state: &ClusterState, repo: RepoId, environment: Option<&str>) -> Result<(), Problem> {
+pub(super) fn registered(
+    state: &ClusterState,
+    repo: RepoId,
+    environment: Option<&str>,
+) -> Result<(), Problem> {
     let Some(name) = environment else { return Ok(()) };
     if is_registered(state, repo, name) {
         return Ok(());

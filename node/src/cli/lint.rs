@@ -1,12 +1,15 @@
 //! `troupe workflow lint`: finds what a node would refuse in workflow files, without a node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
+use containers::beside::{ServicePort, Volume};
+use domain::RepoId;
 use serde_json::{Value, json};
-use workflow::{Diagnostic, Kind, directory_of};
+use workflow::model::{Container, Dynamic, Located, Work, Workflow};
+use workflow::{At, Diagnostic, Kind, directory_of};
 
 use super::submit::bytes_of;
 use super::{Failure, table};
@@ -47,11 +50,25 @@ impl workflow::model::Files for Checkout {
 /// Prints the findings. Returns the exit code: 2 if a node would refuse a file.
 pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
     let mut found = Vec::new();
-    for path in files {
-        let bytes = bytes_of(path)?;
-        let checkout = Checkout::around(path);
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let mut known: BTreeSet<_> = files.iter().map(|path| real(path)).collect();
+    let mut left = VecDeque::from(files.to_vec());
+    while let Some(path) = left.pop_front() {
+        let (bytes, checkout) = (bytes_of(&path)?, Checkout::around(&path));
         let mut of_file = workflow::lint(&bytes, &checkout).err().unwrap_or_default();
         of_file.extend(workflow::warnings(&bytes, &checkout));
+        let too_large = workflow::too_large(("", &bytes), &checkout, &super::plan::mint());
+        of_file.extend(too_large.map(|why| finding(At::START, Kind::Unsupported, why)));
+        if let Some(workflow) = workflow::read(&bytes).0 {
+            let of_containers = containers_of(&workflow).flat_map(refusals);
+            let is_new = |one: &Diagnostic| {
+                of_file.iter().all(|known| (known.line, known.column) != (one.line, one.column))
+            };
+            of_file.extend(of_containers.filter(is_new).collect::<Vec<_>>());
+            left.extend(
+                called(&workflow, &checkout).filter(|file| file.is_file() && known.insert(real(file))),
+            );
+        }
         of_file.sort_by_key(|one| (one.line, one.column));
         found.extend(of_file.into_iter().map(|one| (path.display().to_string(), one)));
     }
@@ -61,6 +78,50 @@ pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
         Format::Sarif => table::pretty(&sarif(&found))?,
     }
     Ok(if found.iter().all(|(_, one)| one.kind == Kind::Warning) { 0 } else { 2 })
+}
+
+/// The files of this checkout that a workflow calls.
+fn called(workflow: &Workflow, checkout: &Checkout) -> impl Iterator<Item = PathBuf> {
+    let here = std::env::current_dir().unwrap_or_default();
+    let root = checkout.0.strip_prefix(here).unwrap_or(&checkout.0).to_owned();
+    workflow.jobs.iter().filter_map(move |job| match &job.work {
+        Work::Call(call) => Some(root.join(directory_of(&call.workflow.value)?)),
+        Work::Steps(_) => None,
+    })
+}
+
+fn containers_of(workflow: &Workflow) -> impl Iterator<Item = &Container> {
+    let with_steps = workflow.jobs.iter().filter_map(|job| match &job.work {
+        Work::Steps(work) => Some(work),
+        Work::Call(_) => None,
+    });
+    with_steps.flat_map(|work| work.container.iter().chain(work.services.iter().map(|one| &one.container)))
+}
+
+/// What a node would refuse when it creates the container. Values with expressions are known only then.
+fn refusals(container: &Container) -> Vec<Diagnostic> {
+    let check = |texts: &[Located<Dynamic<String>>], parse: fn(&str) -> Result<(), containers::Error>| {
+        let refusal = |text: &Located<Dynamic<String>>| {
+            Some(finding(text.at, Kind::Unsupported, parse(text.value.known()?).err()?.to_string()))
+        };
+        texts.iter().filter_map(refusal).collect::<Vec<_>>()
+    };
+    let mut found = check(container.options.as_slice(), |text| containers::options::parse(text).map(drop));
+    found.extend(check(&container.ports, |text| text.parse::<ServicePort>().map(drop)));
+    found.extend(check(&container.volumes, |text| Volume::parse(text, Some(RepoId(0))).map(drop)));
+    let names =
+        |text: &String| text.split_whitespace().any(|word| word == "--name" || word.starts_with("--name="));
+    if let Some(options) =
+        container.options.as_ref().filter(|options| options.value.known().is_some_and(names))
+    {
+        let why = "--name only sets a host name in the job's network; `docker` commands do not find the container by it";
+        found.push(finding(options.at, Kind::Warning, why.to_owned()));
+    }
+    found
+}
+
+fn finding(At { line, column }: At, kind: Kind, message: String) -> Diagnostic {
+    Diagnostic { line, column, kind, message }
 }
 
 /// Prints the warnings of a file: what runs, but probably not as intended.

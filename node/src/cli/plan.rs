@@ -2,29 +2,22 @@
 
 use std::path::Path;
 
-use domain::{Condition, Event, EventKind, JobForm, NewJob, NewRun, RunId};
+use actors::mint::Mint;
+use domain::{Condition, Event, EventKind, JobForm, NewJob, NewRun, Release};
 use serde_json::{Value, json};
+use workflow::Occasion;
 use workflow::contexts::Facts;
 use workflow::graph::ancestors;
 use workflow::model::Workflow;
-use workflow::{Occasion, Spec};
 
 use super::lint::{self, Checkout};
 use super::submit::bytes_of;
 use super::told::{self, Told};
 use super::{Failure, table};
 
-/// Gives fixed ids. Nobody reads the specifications, but equal ones must encode equally.
-struct Mint;
-
-impl workflow::Mint for Mint {
-    fn run_id(&mut self) -> RunId {
-        RunId(0)
-    }
-
-    fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, String> {
-        Ok(format!("{spec:?}").into_bytes())
-    }
+/// Encodes as a cluster of this release does, so that sizes are the same.
+pub fn mint() -> Mint {
+    Mint { release: Release::present() }
 }
 
 /// Prints the plan. Returns the exit code: 2 if the file is wrong.
@@ -75,7 +68,7 @@ pub fn planned(
     let facts = Facts { repository, run_number: 1, variables, ..Facts::default() };
     let changed = || changed.clone();
     let occasion = Occasion { event, only_path: "", facts: &facts, files, changed: &changed };
-    let run = workflow::expand(&[(name.to_owned(), bytes.to_owned())], &occasion, &mut Mint).pop();
+    let run = workflow::expand(&[(name.to_owned(), bytes.to_owned())], &occasion, &mut mint()).pop();
     run.ok_or_else(|| {
         let why = workflow::read(bytes).0.and_then(|workflow| workflow::held_back(&workflow, &occasion));
         why.unwrap_or_default()
@@ -92,21 +85,18 @@ fn no_run(name: &str, why: &str, json: bool) -> Result<u8, Failure> {
 }
 
 /// A skipped job that this one or its group needs, also indirectly, if that skips this one too.
-fn skipped_with(jobs: &[NewJob], index: usize) -> Option<&NewJob> {
-    let needs = Vec::from_iter(
-        jobs.iter().map(|job| Vec::from_iter(job.needs.iter().map(|need| usize::from(*need)))),
-    );
+fn skipped_with<'a>(jobs: &'a [NewJob], needs: &[Vec<usize>], index: usize) -> Option<&'a NewJob> {
     let mut with_groups = std::iter::successors(Some(index), |at| jobs[*at].group.map(usize::from));
     with_groups.find_map(|at| {
         let needs_success = jobs[at].form != JobForm::Undecided && jobs[at].condition == Condition::Success;
-        let before = ancestors(at, &needs).into_iter().map(|need| &jobs[need]);
+        let before = ancestors(at, needs).into_iter().map(|need| &jobs[need]);
         before.filter(|_| needs_success).find(|need| need.condition == Condition::Never)
     })
 }
 
 /// Says in words what will happen to a job.
-fn fate(jobs: &[NewJob], index: usize, model: Option<&Workflow>) -> String {
-    if let Some(skipped) = skipped_with(jobs, index) {
+fn fate(jobs: &[NewJob], needs: &[Vec<usize>], index: usize, model: Option<&Workflow>) -> String {
+    if let Some(skipped) = skipped_with(jobs, needs, index) {
         return format!("skipped: it needs {}, which is skipped", skipped.key);
     }
     let job = &jobs[index];
@@ -120,6 +110,9 @@ fn fate(jobs: &[NewJob], index: usize, model: Option<&Workflow>) -> String {
         }
         (JobForm::Undecided, _) => format!("decided when what it needs has ended: if {condition}"),
         (_, Condition::Never) => format!("skipped: {condition} is false"),
+        (JobForm::Group { .. }, _) if jobs.iter().all(|other| other.group != Some(index as u16)) => {
+            "calls a workflow of another repository, which is not read here".to_owned()
+        }
         (JobForm::Group { max_parallel: 0, .. }, _) => "group".to_owned(),
         (JobForm::Group { max_parallel, .. }, _) => format!("group, {max_parallel} at one time"),
         (_, Condition::Failure) => "runs when something before it failed".to_owned(),
@@ -130,6 +123,8 @@ fn fate(jobs: &[NewJob], index: usize, model: Option<&Workflow>) -> String {
 
 fn shown(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, Failure> {
     let key = |index: &u16| run.jobs.get(usize::from(*index)).map(|job| job.key.clone());
+    let graph =
+        Vec::from_iter(run.jobs.iter().map(|job| Vec::from_iter(job.needs.iter().copied().map(usize::from))));
     let rows: Vec<_> = run
         .jobs
         .iter()
@@ -137,7 +132,7 @@ fn shown(run: &NewRun, model: Option<&Workflow>, json: bool) -> Result<u8, Failu
         .map(|(index, job)| {
             let needs: Vec<_> = job.needs.iter().filter_map(key).collect();
             let labels: Vec<_> = job.labels.iter().map(str::to_owned).collect();
-            (job, needs, labels, job.group.as_ref().and_then(key), fate(&run.jobs, index, model))
+            (job, needs, labels, job.group.as_ref().and_then(key), fate(&run.jobs, &graph, index, model))
         })
         .collect();
     if json {

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use domain::{ParseIdError, RepoName, RunId};
+use domain::{ParseIdError, RepoName, RunId, RunKey};
 
 const ID_LENGTH: usize = 26;
 
@@ -32,6 +32,8 @@ pub enum Error {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RunName {
     Id(RunId),
+    /// What its jobs see as `github.run_id`.
+    Numeric(u64),
     /// The beginning of an id, in upper case.
     Prefix(String),
     Number(RepoName, u64),
@@ -79,6 +81,7 @@ impl fmt::Display for RunName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Id(id) => write!(f, "{id}"),
+            Self::Numeric(number) => write!(f, "{number}"),
             Self::Prefix(prefix) => f.write_str(prefix),
             Self::Number(repo, number) => write!(f, "{repo}#{number}"),
         }
@@ -117,8 +120,10 @@ fn split_run(text: &str) -> Result<(RunName, &str), Error> {
         text.split_at(text.find(['.', '/']).unwrap_or(text.len()))
     }
     let (id, rest) = first_part(text);
-    if let Ok(id) = id.parse() {
-        return Ok((RunName::Id(id), rest));
+    match id.parse() {
+        Ok(RunKey::Id(id)) => return Ok((RunName::Id(id), rest)),
+        Ok(RunKey::Number(number)) => return Ok((RunName::Numeric(number), rest)),
+        Err(_) => {}
     }
     // A `#` may also be part of a job's name.
     match text.split_once('#').map(|(repo, after)| (repo.parse::<RepoName>(), first_part(after))) {

@@ -84,6 +84,15 @@ pub struct Add {
     /// Let everybody read its status badges, without a token.
     #[arg(long, value_name = "true|false")]
     public_badges: Option<bool>,
+    /// Build each pull request as merged into its base, rather than its head.
+    #[arg(long, value_name = "true|false")]
+    build_merge: Option<bool>,
+    /// Name the commit statuses of its merge queue like those of pull requests.
+    #[arg(long, value_name = "true|false")]
+    share_status_names: Option<bool>,
+    /// Send a commit status for each job too, so that single jobs can be required.
+    #[arg(long, value_name = "true|false")]
+    job_statuses: Option<bool>,
 }
 
 impl Add {
@@ -107,6 +116,9 @@ impl Add {
             docker: self.docker,
             shares_actions: self.share_actions,
             public_badges: self.public_badges,
+            builds_merge: self.build_merge,
+            shares_status_names: self.share_status_names,
+            job_statuses: self.job_statuses,
         })
     }
 }

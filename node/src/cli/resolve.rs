@@ -43,6 +43,9 @@ impl TargetArgs {
 pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
     let filter = match name {
         RunName::Id(id) => return Ok(*id),
+        RunName::Numeric(number) => {
+            return client.id(&client.get::<RunView>(&format!("/v1/runs/{number}")).await?.id);
+        }
         RunName::Prefix(prefix) => format!("id={prefix}"),
         RunName::Number(repo, number) => format!("repo={}&number={number}", escaped(repo.as_str())),
     };

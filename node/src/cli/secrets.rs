@@ -48,19 +48,19 @@ pub enum Command {
 
 #[derive(Debug, clap::Args)]
 pub struct Of {
-    /// Use the secrets of this environment. Only its jobs can read them, after approval if it requires that.
+    /// Use those of this environment. Only its jobs get them, after approval if it requires that.
     #[arg(long, value_name = "NAME")]
     environment: Option<String>,
 }
 
 impl Of {
-    /// Returns the query for the API path; empty for the repository's own secrets.
-    fn query(&self) -> String {
+    /// Returns the query for the API path; empty for the repository's own.
+    pub(super) fn query(&self) -> String {
         self.environment.as_ref().map(|name| format!("?environment={}", escaped(name))).unwrap_or_default()
     }
 
-    /// Names the owner of the secrets in words.
-    fn shown(&self, repo: &RepoName) -> String {
+    /// Names the owner in words.
+    pub(super) fn shown(&self, repo: &RepoName) -> String {
         match &self.environment {
             None => repo.to_string(),
             Some(name) => format!("the environment {name} of {repo}"),

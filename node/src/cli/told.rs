@@ -72,6 +72,7 @@ fn parse(bytes: &[u8]) -> Result<Told, String> {
         })
     };
     let event = Event {
+        title: payload.pointer("/workflow_run/name").and_then(Value::as_str).unwrap_or_default().to_owned(),
         git_ref: told.git_ref.unwrap_or_default(),
         commit: told.sha.or(told.after).or_else(|| deep("/pull_request/head/sha")).unwrap_or_default(),
         before: told.before.unwrap_or_default(),

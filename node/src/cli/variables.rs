@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::client::escaped;
 use super::repos::at;
+use super::secrets::Of;
 use super::{Client, Failure, table};
 use crate::api::dto::{PutVariable, VariableView};
 use crate::api::page::Page;
@@ -21,11 +22,15 @@ pub enum Command {
         name: String,
         /// Value of the variable.
         value: String,
+        #[command(flatten)]
+        of: Of,
     },
     /// List a repository's variables.
     List {
         /// Name of the repository.
         repo: RepoName,
+        #[command(flatten)]
+        of: Of,
     },
     /// Remove a variable.
     Remove {
@@ -33,19 +38,26 @@ pub enum Command {
         repo: RepoName,
         /// Name of the variable.
         name: String,
+        #[command(flatten)]
+        of: Of,
     },
 }
 
 /// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set { repo, name, value } => {
-            let answer = client.call(Method::PUT, &path(&repo, &name), &PutVariable { value }).await?;
+        Command::Set { repo, name, value, of } => {
+            let answer = client.call(Method::PUT, &path(&repo, &name, &of), &PutVariable { value }).await?;
             let done = if answer["existed"] == true { "has a new value" } else { "is stored" };
-            client.print_result(&answer, &format!("the variable {name} of {repo} {done}"), json)?;
+            client.print_result(
+                &answer,
+                &format!("the variable {name} of {} {done}", of.shown(&repo)),
+                json,
+            )?;
         }
-        Command::List { repo } => {
-            let answer: serde_json::Value = client.get(&format!("{}/variables", at(&repo))).await?;
+        Command::List { repo, of } => {
+            let answer: serde_json::Value =
+                client.get(&format!("{}/variables{}", at(&repo), of.query())).await?;
             if json {
                 table::pretty(&answer)?;
                 return Ok(0);
@@ -54,14 +66,18 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let rows = items.into_iter().map(|variable| vec![variable.name, variable.value]);
             table::table(&["name", "value"], rows)?;
         }
-        Command::Remove { repo, name } => {
-            let answer = client.call(Method::DELETE, &path(&repo, &name), &json!({})).await?;
-            client.print_result(&answer, &format!("the variable {name} of {repo} is removed"), json)?;
+        Command::Remove { repo, name, of } => {
+            let answer = client.call(Method::DELETE, &path(&repo, &name, &of), &json!({})).await?;
+            client.print_result(
+                &answer,
+                &format!("the variable {name} of {} is removed", of.shown(&repo)),
+                json,
+            )?;
         }
     }
     Ok(0)
 }
 
-fn path(repo: &RepoName, name: &str) -> String {
-    format!("{}/variables/{}", at(repo), escaped(name))
+fn path(repo: &RepoName, name: &str, of: &Of) -> String {
+    format!("{}/variables/{}{}", at(repo), escaped(name), of.query())
 }

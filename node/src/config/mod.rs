@@ -5,6 +5,7 @@
 
 mod mail;
 mod reference;
+mod registry;
 mod sections;
 mod shared;
 mod storage;
@@ -174,6 +175,9 @@ impl Config {
         if let Some(bad) = self.runner.reachable.iter().find(|text| text.parse::<Reachable>().is_err()) {
             return invalid("runner.reachable", bad, ":PORT, ADDRESS, ADDRESS:PORT or *");
         }
+        if let Some((bad, expected)) = registry::wrong(&self.runner.registries) {
+            return invalid("runner.registries", &bad, expected);
+        }
         for (field, number, from, to) in self.ranges() {
             if !(from..=to).contains(&number) {
                 return invalid(field, &number, sections::range_text(field));
@@ -196,7 +200,7 @@ impl Config {
         self.node.check_traits()
     }
 
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 28] {
+    fn ranges(&self) -> [(&'static str, u64, u64, u64); 29] {
         [
             ("node.slots", u64::from(self.node.slots), 0, 1024),
             ("cluster.bootstrap_expect", self.cluster.bootstrap_expect as u64, 1, 7),
@@ -213,6 +217,7 @@ impl Config {
             ("raft.log_segment_mib", self.raft.log_segment_mib, 1, 1024),
             ("queue.max_open_jobs", u64::from(self.queue.max_open_jobs), 1, 10_000_000),
             ("leases.node_ms", self.leases.node_ms, 100, 600_000),
+            ("runner.pull_after_seconds", self.runner.pull_after_seconds, 0, 365 * 86_400),
             ("runner.pids", u64::from(self.runner.pids), 16, 1_000_000),
             ("runner.grace_ms", self.runner.grace_ms, 100, 600_000),
             ("runner.max_log_bytes", self.runner.max_log_bytes, 1024, 1 << 40),

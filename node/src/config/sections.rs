@@ -274,6 +274,12 @@ pub struct Runner {
     pub engine_capabilities: Vec<String>,
     /// Images by label, for jobs that name none. The job's first label that is listed here decides.
     pub images: BTreeMap<String, String>,
+    /// Seconds after which a tag that this node has pulled is pulled again for the next job, 0 to 31536000. Those of
+    /// `default_image` and `images` stay for at least an hour. While a registry is down, jobs use the node's copy.
+    pub pull_after_seconds: u64,
+    /// Mirrors and credentials by the host of a registry (`docker.io` for Docker Hub), each a table with `mirror`
+    /// (`HOST[:PORT][/PATH]`), `user` and `password_file`. Every job can pull what these credentials allow.
+    pub registries: BTreeMap<String, super::registry::Registry>,
     /// `UID:GID` for containers whose workflow names no user, such as `1000:1000`; empty means the user of
     /// the image. A node that does not run as root needs its own here, or a rootless engine: otherwise it
     /// cannot give checkouts to root. Services always run as the user of their image.
@@ -309,6 +315,8 @@ impl Default for Runner {
             engine_image: "docker:dind".to_owned(),
             engine_capabilities: vec!["ALL".to_owned()],
             images: BTreeMap::new(),
+            pull_after_seconds: 0,
+            registries: BTreeMap::new(),
             user: String::new(),
             reachable: Vec::new(),
             grace_ms: 10_000,
@@ -481,6 +489,7 @@ pub(super) fn range_text(field: &str) -> &'static str {
         "raft.propose_timeout_ms" => "100 to 600000",
         "queue.max_open_jobs" => "1 to 10000000",
         "queue.retention_hours" => "1 to 876000",
+        "runner.pull_after_seconds" => "0 to 31536000",
         "runner.pids" => "16 to 1000000",
         "runner.grace_ms" | "leases.node_ms" => "100 to 600000",
         "caches.repository_mib" | "caches.cache_mib" | "artifacts.artifact_mib" => "1 to 16777216",

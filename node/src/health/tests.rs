@@ -77,6 +77,7 @@ fn put_repo(facts: &mut Facts, number: u128, key: KeyId) {
         shares_actions: false.into(),
         public_badges: false.into(),
         over: None,
+        checks: Default::default(),
     };
     apply(facts, command);
 }

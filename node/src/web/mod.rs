@@ -96,7 +96,9 @@ async fn show(visit: &Visit, path: &[&str]) -> Answer {
     let page = match *path {
         [""] => overview::page(visit).await?,
         ["runs"] => runs::page(visit).await?,
-        ["runs", id] => run::page(visit, parse("run", id)?).await?,
+        ["runs", id] => {
+            run::page(visit, crate::api::runs::id_of(&visit.api, parse("run", id)?).await?).await?
+        }
         ["jobs", id] => log::page(visit, parse("job", id)?).await?,
         ["attempts", ..] => return visit.download().await,
         ["repos"] => repos::list(visit).await?,

@@ -52,7 +52,7 @@ async fn runs_and_jobs_are_named_in_every_form_and_rerun() {
     shell.run(&format!("run watch {second}"), 1).await;
     for line in ["logs demo#2/build", "logs demo#2/build --follow"] {
         let reused = shell.run(line, 0).await;
-        assert_eq!(reused.text(), "built small\nbuilt large\n");
+        assert_eq!(reused.text(), "  $ echo built small\nbuilt small\n  $ echo built large\nbuilt large\n");
         assert_has(&reused.stderr, &[&format!("the output of {id}.")]);
     }
     assert_has(&shell.run("run show 0", 2).await.stderr, &[&id, second.trim(), "demo#2"]);

@@ -44,6 +44,7 @@ fn step(one: &mut StepSpec) {
             [inputs, outputs].into_iter().for_each(variables);
             steps.iter_mut().for_each(step);
         }
+        Action::Wait { .. } => {}
         Action::Program(program) => variables(&mut program.inputs),
     }
 }

@@ -230,6 +230,9 @@ fn of_steps(prefix: &str, steps: &[StepSpec], text: &mut String) {
                 say(text, at, "is", format!("{what:?}"));
                 say(text, at, "with", with.as_slice());
             }
+            Action::Wait { steps, cancel } => {
+                say(text, at, if *cancel { "cancel" } else { "wait" }, format!("{steps:?}"))
+            }
             Action::Docker { image, with } => {
                 say(text, at, "image", image.as_str());
                 say(text, at, "with", with.as_slice());

@@ -156,6 +156,7 @@ async fn put_repo(store: &Store, number: usize) -> Result {
         shares_actions: Added::default(),
         public_badges: Added::default(),
         over: None,
+        checks: Default::default(),
     };
     commit(store, command).await.map(drop)
 }
@@ -185,6 +186,7 @@ async fn push(store: &Store, load: Load, number: usize) -> Result {
         reason: String::new(),
         triggers: None,
         numbers_from: None,
+        merge: None.into(),
     };
     commit(store, expand).await.map(drop)
 }

@@ -63,6 +63,7 @@ impl Node {
             owner: None,
             timeout: PATIENCE,
             writing: None,
+            over: None,
         };
         change(&mut wanted);
         checkout(wanted).await.map_err(|error| error.to_string())

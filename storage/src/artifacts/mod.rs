@@ -303,7 +303,7 @@ mod tests {
         let attempt = AttemptId { job, number: u16::MAX };
         let report = AttemptReport { attempt, fence: Fence(u64::MAX), node: NodeId(u64::MAX), what };
         let encoded = codec::encode(&Command::Report(report))?;
-        assert!(encoded.len() < 2 * limits::MAX_SPEC_BYTES, "{}", encoded.len());
+        assert!(encoded.len() < limits::MAX_COMMAND_BYTES, "{}", encoded.len());
         Ok(())
     }
 

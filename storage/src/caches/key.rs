@@ -166,6 +166,7 @@ mod tests {
             base_ref: base_ref.to_owned(),
             cause: None,
             whole: Default::default(),
+            merge: None.into(),
         }
     }
 

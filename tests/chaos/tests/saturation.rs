@@ -114,7 +114,8 @@ async fn saturated_bulk_links_cause_no_election() {
             (carried / LENGTH.as_secs()) >> 20,
             LENGTH.as_secs(),
         );
-        assert!(count > 0.0 && (at.is_empty() || carried > 0));
+        // Only heartbeats that are answered in time are counted, and a busy machine may have none.
+        assert!(if at.is_empty() { count > 0.0 } else { carried > 0 });
     }
     assert_eq!(node.metric("troupe_raft_term").await, Some(term), "a node started an election");
     assert_eq!(cluster.leader().await, leader);

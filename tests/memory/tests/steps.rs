@@ -40,7 +40,7 @@ fn fails(name: &str, spec: JobSpec, written: impl Fn(u32) -> Written, words: &st
                     );
                 }
                 Next::Done(end) => return end.reason,
-                Next::Wait => panic!("no order is open"),
+                Next::Wait | Next::Read(_) => panic!("no order is open"),
             }
             course.notes();
         }

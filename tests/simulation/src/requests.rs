@@ -131,6 +131,7 @@ impl Request {
                 shares_actions: false.into(),
                 public_badges: false.into(),
                 over: None,
+                checks: Default::default(),
             },
             Self::Submit { key, run } => Command::SubmitRun {
                 key: format!("k{key}"),

@@ -18,13 +18,13 @@ use storage::artifacts::zip_of;
 use storage::blobs::blocking;
 use tokio::sync::Semaphore;
 
-use crate::Job;
 use crate::error::Error;
-use crate::request::Request;
+use crate::request::{Int64, Request};
 use crate::response::{self, Response};
 use crate::uploads::{Purpose, Upload, Uploads};
+use crate::{Job, blocks};
 
-pub(crate) use content::put;
+pub(crate) use content::limit;
 
 pub(crate) const SERVICE: &str = "github.actions.results.api.v1.ArtifactService";
 const ZIP: &str = "application/zip";
@@ -59,20 +59,6 @@ struct List {
 #[derive(Deserialize)]
 struct Named {
     name: String,
-}
-
-/// Protobuf's JSON writes these as strings or as numbers.
-#[derive(Clone, Copy, Deserialize)]
-#[serde(try_from = "Value")]
-struct Int64(u64);
-
-impl TryFrom<Value> for Int64 {
-    type Error = String;
-
-    fn try_from(value: Value) -> Result<Self, String> {
-        let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
-        number.map(Self).ok_or_else(|| format!("expected a whole number, found {value}"))
-    }
 }
 
 pub(crate) async fn call(
@@ -142,7 +128,7 @@ async fn finalize(
         let (of_job, of_upload, file_name) =
             (Arc::clone(job), Arc::clone(&upload), (!is_zip).then(|| name.clone()));
         let pack = move || {
-            let file = content::verified(&of_upload, size.map(|size| size.0), hash.as_deref())?;
+            let file = blocks::verified(&of_upload, size.map(|size| size.0), hash.as_deref())?;
             content::pack(&of_job, file, file_name.as_deref())
         };
         let store = async {

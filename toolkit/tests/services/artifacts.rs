@@ -160,6 +160,7 @@ fn push_two_jobs(cluster: &Cluster) {
         reason,
         triggers,
         numbers_from,
+        merge: None.into(),
     });
 }
 

@@ -130,3 +130,26 @@ async fn full_disk_refuses_every_kind_of_upload_at_its_start() {
     job.call("CreateArtifact", json!({ "name": "a" })).await.is(507, "no room");
     job.put(&job.object("a"), vec![0; 1 << 20]).await.is(507, "no room");
 }
+
+#[tokio::test]
+async fn version_2_has_the_same_caches_and_answers_a_miss_with_200() {
+    let cluster = cluster();
+    let job = Client::new(&cluster, 1, push("main"));
+    let call = |name: &str| format!("/twirp/github.actions.results.api.v1.CacheService/{name}");
+    let entry = || json!({ "key": "deps-1", "version": "v", "size_bytes": "3" });
+    assert_eq!(job.post(&call("GetCacheEntryDownloadURL"), entry()).await.json()["ok"], false);
+    let url = job.post(&call("CreateCacheEntry"), entry()).await.text("signed_upload_url");
+    job.put(&url, "abc").await.is(201, "");
+    for _ in 0..2 {
+        assert_eq!(job.post(&call("FinalizeCacheEntryUpload"), entry()).await.json()["ok"], true);
+    }
+    job.post(&call("CreateCacheEntry"), entry()).await.is(409, "already_exists");
+    let wanted = json!({ "key": "deps-2", "restoreKeys": ["deps-"], "version": "v" });
+    let found = job.post(&call("GetCacheEntryDownloadURL"), wanted).await;
+    assert_eq!(found.text("matched_key"), "deps-1");
+    assert_eq!(job.get(&found.text("signed_download_url")).await.body, "abc");
+    assert_eq!(job.look_up("deps").await.text("cacheKey"), "deps-1");
+    let stranger = Client::new(&cluster, 2, fork());
+    let refused = stranger.post(&call("CreateCacheEntry"), json!({ "key": "other", "version": "v" })).await;
+    assert_eq!(refused.json()["ok"], false);
+}

@@ -40,6 +40,7 @@ pub fn cluster() -> Cluster {
         shares_actions: false.into(),
         public_badges: false.into(),
         over: None,
+        checks: Default::default(),
     });
     cluster
 }

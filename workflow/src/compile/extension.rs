@@ -34,6 +34,8 @@ pub(crate) struct Extension {
     pub artifacts: Vec<String>,
     pub priority: i8,
     pub resources: Resources,
+    /// The job names neither CPUs nor memory.
+    pub is_unsized: bool,
     pub retry: Retry,
     pub spread: bool,
     /// Those that are the same for all jobs of a matrix. `placement` has the others.
@@ -46,7 +48,8 @@ impl Default for Extension {
         Self {
             artifacts: Vec::new(),
             priority: 0,
-            resources: Resources { cpu_millis: 1000, memory_mib: 1024 },
+            resources: Resources::DEFAULT,
+            is_unsized: true,
             retry: Retry::of_losses(ATTEMPTS),
             spread: false,
             requirements: Requirements::default(),
@@ -171,21 +174,21 @@ fn retry(node: &Node, c: &mut Complaints) -> Retry {
 }
 
 fn resources(node: &Node, c: &mut Complaints, extension: &mut Extension) {
-    let Extension { resources: read, requirements, .. } = extension;
+    let Extension { resources: read, is_unsized, requirements, .. } = extension;
     let Some(mut fields) = Fields::of(node, "x-troupe.resources", c) else { return };
     if let Some(node) = fields.take("cpus") {
         let expected = "a number from 0.1 to 256 with at most three decimals, such as 2 or 0.5";
         let wanted = amount(node, "x-troupe.resources.cpus", expected, c, |text| {
             millis(text).filter(|millis| CPU_MILLIS.contains(millis))
         });
-        read.cpu_millis = wanted.unwrap_or(read.cpu_millis);
+        (read.cpu_millis, *is_unsized) = (wanted.unwrap_or(read.cpu_millis), false);
     }
     if let Some(node) = fields.take("memory") {
         let expected = "a whole number of MiB or a size such as 512Mi or 2Gi, from 16Mi to 4096Gi";
         let wanted = amount(node, "x-troupe.resources.memory", expected, c, |text| {
             mebibytes(text).filter(|mib| MEMORY_MIB.contains(mib))
         });
-        read.memory_mib = wanted.unwrap_or(read.memory_mib);
+        (read.memory_mib, *is_unsized) = (wanted.unwrap_or(read.memory_mib), false);
     }
     if let Some(node) = fields.take("disk") {
         let expected = "a whole number of MiB or a size such as 512Mi or 20Gi, from 1Mi to 1048576Gi";

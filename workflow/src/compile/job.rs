@@ -76,8 +76,10 @@ pub(super) fn check(
     } else if is_read && work.steps.is_empty() {
         c.unsupported(job.at, format!("steps is empty in job {:?}", cut(&job.id.value)));
     }
-    if let Some(over) = work.steps.get(limits::MAX_STEPS) {
-        c.unsupported(over.at, format!("{} steps, the limit is {}", work.steps.len(), limits::MAX_STEPS));
+    let count = super::background::count(&work.steps);
+    if count > limits::MAX_STEPS {
+        let at = work.steps.get(limits::MAX_STEPS).map_or(job.at, |over| over.at);
+        c.unsupported(at, format!("{count} steps, the limit is {}", limits::MAX_STEPS));
         return;
     }
     spec(workflow, job, work, unfolding, c);

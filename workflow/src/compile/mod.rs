@@ -4,11 +4,13 @@
 //! Expressions are kept as text. The node that runs a job evaluates them when it needs them. Must not depend
 //! on how jobs run or how specifications are encoded.
 
+mod background;
 mod check;
 mod container;
 mod extension;
 mod fields;
 mod job;
+mod late;
 mod placement;
 mod step;
 mod text;
@@ -19,6 +21,7 @@ pub(crate) use check::{check, computed};
 pub(crate) use extension::{Extension, extension};
 pub use extension::{check_artifacts, mebibytes};
 pub(crate) use job::{DEFAULT_TIMEOUT_MINUTES, MAX_TIMEOUT_MINUTES, seconds, spec};
+pub use late::{digest_of_action, late_action};
 pub use step::title_of;
 pub(crate) use text::{text_of, variables};
 pub(crate) use uses::Unfolding;

@@ -1,9 +1,10 @@
 //! Converts `uses` of a step: actions built into Troupe, images, and actions of this and other repositories.
 
-use domain::{Action, ActionSource, Native, Program, Runtime, Variables};
+use domain::{Action, ActionSource, LateAction, Native, Program, Runtime, Variables};
 
 use super::step::{Defaults, inputs, steps};
 use crate::budget::Budget;
+use crate::built_in;
 use crate::complaints::Complaints;
 use crate::diagnostic::{At, cut, nearest};
 use crate::library::{Missing, Place, Used};
@@ -82,50 +83,94 @@ pub fn directory_of(uses: &str) -> Option<String> {
     parts.iter().all(fine).then(|| parts.join("/"))
 }
 
+/// The step's action, and what may take its place when the step is reached.
 pub(super) fn uses(
     action: &Located<String>,
     with: Option<&Template>,
     unfolding: &mut Unfolding<'_>,
     c: &mut Complaints,
-) -> Option<Action> {
+) -> Option<(Action, Option<LateAction>)> {
     let name = action.value.as_str();
     if let Some(image) = name.strip_prefix("docker://") {
         if image.is_empty() || image.starts_with('-') || image.contains(char::is_whitespace) {
             c.unsupported(action.at, format!("invalid image name {:?}", cut(image)));
             return None;
         }
-        return Some(Action::Docker { image: image.to_owned(), with: inputs(with) });
+        return Some((Action::Docker { image: image.to_owned(), with: inputs(with) }, None));
     }
     if let Some(path) = directory_of(name) {
-        // `$/` is the repository of the file that says it, and `./` the workspace.
-        let own = match unfolding.within.last() {
+        if name.starts_with("./") {
+            return in_workspace(path, action, inputs(with), unfolding, c);
+        }
+        // `$/` is the repository of the file that says it.
+        let source = match unfolding.within.last() {
             Some(around) => around.source.clone(),
             None => unfolding.source.cloned(),
         };
-        let source = own.filter(|_| name.starts_with("$/"));
-        return unfold(Place { source, path }, action, inputs(with), unfolding, c);
+        let found = unfold(Place { source, path }, action, inputs(with), unfolding, c)?;
+        if matches!(&found, Action::Program(program) if program.source.is_none()) {
+            c.warn(
+                action.at,
+                "only action.yml comes from the commit here; the action's program is read from the workspace"
+                    .to_owned(),
+            );
+        }
+        return Some((found, None));
     }
     // The same action is built in under the URL of any server.
     let path =
         name.split_once("://").and_then(|(_, rest)| rest.split_once('/')).map_or(name, |(_, path)| path);
     let known = path.split_once('@').map_or(path, |(name, _)| name);
-    let remote = Remote::parse(name);
     if let Some(what) = Native::ALL.into_iter().find(|native| native.as_str().eq_ignore_ascii_case(known))
         && (what == Native::Checkout
-            || !remote.as_ref().is_some_and(|at| unfolding.files.prefers_javascript(at)))
+            || !Remote::parse(name).is_some_and(|at| unfolding.files.prefers_javascript(&at)))
     {
         let version =
             super::versions::behaviour(what, path.split_once('@').map_or("", |(_, git_ref)| git_ref));
-        return Some(Action::Native { what, with: inputs(with), version: version.into() });
+        let with = inputs(with);
+        // The published artifact actions up to version 3 need a service that nodes do not have.
+        let late = (version != 3 && built_in::may_fall_short(what, &with))
+            .then(|| LateAction::Published { uses: name.to_owned() });
+        return Some((Action::Native { what, with, version: version.into() }, late));
     }
-    let Some(remote) = remote else {
+    Some((published(action, inputs(with), unfolding, c)?, None))
+}
+
+/// The commit's action is only what the step expects to find in the workspace.
+fn in_workspace(
+    path: String,
+    action: &Located<String>,
+    with: Variables,
+    unfolding: &mut Unfolding<'_>,
+    c: &mut Complaints,
+) -> Option<(Action, Option<LateAction>)> {
+    let place = Place { source: None, path: path.clone() };
+    let expected = match unfolding.files.action(&place) {
+        Err(Missing::NotThere) => {
+            let why = "the step fails unless an earlier one puts it into the workspace";
+            c.warn(action.at, format!("there is no action.yml in {:?} at this commit; {why}", cut(&path)));
+            Action::default()
+        }
+        _ => unfold(place.clone(), action, with.clone(), unfolding, c)?,
+    };
+    Some((expected, Some(LateAction::InWorkspace { path, with, digest: unfolding.files.digest(&place) })))
+}
+
+pub(super) fn published(
+    action: &Located<String>,
+    with: Variables,
+    unfolding: &mut Unfolding<'_>,
+    c: &mut Complaints,
+) -> Option<Action> {
+    let name = action.value.as_str();
+    let Some(remote) = Remote::parse(name) else {
         c.invalid(action.at, format!("{:?} names no action. Expected OWNER/NAME[/PATH]@REF", cut(name)));
         return None;
     };
     match unfolding.files.pin(&remote) {
         Pinned::At(source) => {
             let place = Place { source: Some(source), path: remote.path };
-            unfold(place, action, inputs(with), unfolding, c)
+            unfold(place, action, with, unfolding, c)
         }
         Pinned::Refused(why) => {
             c.unsupported(action.at, format!("cannot use the action {:?}: {why}", cut(name)));
@@ -148,7 +193,7 @@ fn taken(declared: &[ActionInput], given: Variables) -> Variables {
     defaults.chain(given).collect()
 }
 
-fn unfold(
+pub(super) fn unfold(
     place: Place,
     action: &Located<String>,
     given: Variables,

@@ -12,6 +12,11 @@ const DOWNLOAD_BEFORE_5: &str = "158ca71f7c 18f0f591fb 1ac47ba4b6 1de1dea89c 246
 /// See `version` of [`domain::Action::Native`]. A branch or an unknown commit counts as the newest version.
 pub(super) fn behaviour(what: Native, git_ref: &str) -> u16 {
     let major = git_ref.strip_prefix('v').and_then(|rest| rest.split(['.', '-']).next()?.parse::<u16>().ok());
+    if matches!(what, Native::UploadArtifact | Native::DownloadArtifact)
+        && major.is_some_and(|major| major < 4)
+    {
+        return 3;
+    }
     let is_old = major.is_some_and(|major| major < 5)
         || DOWNLOAD_BEFORE_5.split_whitespace().any(|commit| git_ref.starts_with(commit));
     if what == Native::DownloadArtifact && !is_old { 5 } else { 0 }
@@ -24,7 +29,7 @@ mod tests {
     #[test]
     fn tags_commits_and_branches_have_a_version() {
         let old = ["v3", "v4.3.0", "v3-node20", "d3f86a106a0bac45b974a628896c90dbdf5c8093"];
-        assert_eq!(old.map(|git_ref| behaviour(Native::DownloadArtifact, git_ref)), [0; 4]);
+        assert_eq!(old.map(|git_ref| behaviour(Native::DownloadArtifact, git_ref)), [3, 0, 3, 0]);
         let new = ["v5", "v10.1", "main", "0123456789012345678901234567890123456789"];
         assert_eq!(new.map(|git_ref| behaviour(Native::DownloadArtifact, git_ref)), [5; 4]);
         assert_eq!(behaviour(Native::Checkout, "v7"), 0);

@@ -10,7 +10,7 @@ use domain::{
     ActionSource, Condition, GroupSpec, JobForm, JobSpec, NewJob, PinnedAction, SpecBytes, Undecided, limits,
 };
 
-use super::needs::{depends_on_needs, each};
+use super::needs::{depends_on_attempt, depends_on_needs, each};
 use super::permissions::{self, PERMISSIONS};
 use super::values::{flag, image, minutes, text};
 use super::{Mint, Spec, concurrency, inputs, size_of_job};
@@ -22,10 +22,13 @@ use crate::diagnostic::{Diagnostic, cut};
 use crate::expression::{Environment, Object, Status, Value, Visit, to_json};
 use crate::graph::{Before, job_runs};
 use crate::library::{Used, seen_from};
-use crate::model::{Call, Job, Secrets, Steps, Work, Workflow};
+use crate::model::{Call, Job, Pinned, Secrets, Steps, Work, Workflow};
+use crate::remote::Remote;
 use crate::template::{Content, Template};
 use crate::variants::{Variant, variants};
 
+/// How the errors about a run's size go on after the path.
+pub(super) const TOO_LARGE: &str = "the run takes";
 /// Includes the first workflow. The same as GitHub's.
 const MAX_LEVELS: usize = 10;
 /// In bytes, for the contexts of one job.
@@ -123,7 +126,11 @@ impl<'a> Builder<'a> {
 
     fn push(&mut self, job: NewJob) -> Result<usize, String> {
         if self.jobs.len() >= limits::MAX_JOBS_PER_RUN {
-            return Err(format!("more than {} jobs, those of matrices included", limits::MAX_JOBS_PER_RUN));
+            let most = limits::MAX_JOBS_PER_RUN;
+            return Err(format!(
+                "{}: {TOO_LARGE} more than {most} jobs, those of matrices included",
+                self.path
+            ));
         }
         self.keys.insert(job.key.clone());
         self.jobs.push(job);
@@ -142,7 +149,7 @@ impl<'a> Builder<'a> {
     }
 
     fn job(&mut self, index: usize, job: &Job, place: &Place<'_>) -> Result<(), String> {
-        if !job.needs.is_empty() && depends_on_needs(job) {
+        if !job.needs.is_empty() && depends_on_needs(job) || depends_on_attempt(job) {
             return self.undecided(index, job, place);
         }
         let condition =
@@ -293,7 +300,7 @@ impl<'a> Builder<'a> {
         (new.resources, new.priority) = (converted.extension.resources, converted.extension.priority);
         (new.retry, new.spread, new.environment) =
             (converted.extension.retry, converted.extension.spread, environment);
-        (new.may_fail, new.spec) = (may_fail, spec);
+        (new.may_fail, new.spec, new.is_unsized) = (may_fail, spec, converted.extension.is_unsized.into());
         let Extension { placement, requirements, .. } = &converted.extension;
         new.requirements = placement.resolve(&variant.contexts, requirements.clone()).map_err(at)?.stored();
         new.image = image(work, &variant.contexts).into();
@@ -338,7 +345,7 @@ impl<'a> Builder<'a> {
 
     fn call(
         &mut self,
-        index: usize,
+        mut index: usize,
         call: &Call,
         place: &Place<'_>,
         (variant, permissions): (&Variant, Option<(&str, Value)>),
@@ -347,6 +354,13 @@ impl<'a> Builder<'a> {
         let uses = &seen_from(&call.workflow.value, place.source);
         if place.depth >= MAX_LEVELS {
             return Err(at(format!("workflow calls are nested more than {MAX_LEVELS} levels deep")));
+        }
+        if Remote::parse(uses).is_some_and(|remote| self.files.pin(&remote) == Pinned::Unknown) {
+            // The file is only planned here, so the call stays a group without members.
+            let spec = self.spec(Spec::Group(&GroupSpec::default()))?;
+            let new = &mut self.jobs[index];
+            (new.form, new.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
+            return Ok(());
         }
         let path = directory_of(uses).unwrap_or_else(|| uses.clone().into_owned());
         let called = self.called(uses, &path);
@@ -362,17 +376,18 @@ impl<'a> Builder<'a> {
         }
         contexts.insert("inputs", given);
         permissions.into_iter().for_each(|(name, levels)| contexts.insert(name, levels));
-        // Outputs are computed from these when the called workflow has ended.
-        self.jobs[index].contexts = contexts_of(&contexts)?;
+        let prefix = format!("{}/", self.jobs[index].key);
         if let Some(found) = &called.concurrency {
             let own = concurrency(found, &contexts).map_err(|found| format!("{path}:{found}"))?;
-            let of_call = &mut self.jobs[index].concurrency;
-            if of_call.is_some() && own.is_some() && *of_call != own {
-                let both = format!("this job and the workflow it calls ({path}) both set concurrency");
-                return Err(at(format!("{both}; only one of them may set it")));
+            let both = self.jobs[index].concurrency.as_ref().zip(own.as_ref());
+            if both.is_some_and(|(of_call, own)| !of_call.group.eq_ignore_ascii_case(&own.group)) {
+                index = self.only_member(index)?;
             }
+            let of_call = &mut self.jobs[index].concurrency;
             *of_call = own.or(of_call.take());
         }
+        // Outputs are computed from these when the called workflow has ended.
+        self.jobs[index].contexts = contexts_of(&contexts)?;
         if let Some(secrets) = secrets_of(call, &variant.contexts) {
             contexts.insert("secrets", secrets);
         }
@@ -380,7 +395,7 @@ impl<'a> Builder<'a> {
         let spec = self.spec(Spec::Group(&group))?;
         let new = &mut self.jobs[index];
         (new.form, new.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
-        let (prefix, source) = (format!("{}/", new.key), self.files.source_of(uses));
+        let source = self.files.source_of(uses);
         self.workflow(&Place {
             path: &path,
             bytes: &bytes,
@@ -391,6 +406,15 @@ impl<'a> Builder<'a> {
             depth: place.depth + 1,
             source: source.as_ref(),
         })
+    }
+
+    /// Makes a job a group, and returns the index of its only member. Each of the two can be in a concurrency group.
+    fn only_member(&mut self, index: usize) -> Result<usize, String> {
+        let spec = self.spec(Spec::Group(&GroupSpec::default()))?;
+        let outer = &mut self.jobs[index];
+        (outer.form, outer.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
+        let (key, name) = (format!("{} (called)", outer.key), outer.name.clone());
+        self.push(NewJob { name, group: Some(index as u16), ..NewJob::named(&key) })
     }
 
     /// Adds a specification and returns its index. Equal ones are stored once.
@@ -432,7 +456,7 @@ pub(super) fn runs(job: &Job, before: &Before<'_>, contexts: &Object) -> Result<
 
 /// The error for a run that is larger than the cluster accepts.
 pub(super) fn too_large(path: &str, bytes: usize) -> String {
-    format!("{path}: the run takes {bytes} bytes, the limit is {}", limits::MAX_SPEC_BYTES)
+    format!("{path}: {TOO_LARGE} {bytes} bytes, the limit is {}", limits::MAX_SPEC_BYTES)
 }
 
 /// The name written in the file, or the id if the name is an expression or missing.

@@ -47,6 +47,10 @@ pub enum Spec<'a> {
 /// Creates what needs randomness or an encoding, which this crate does not have.
 pub trait Mint {
     fn run_id(&mut self) -> RunId;
+    /// What the jobs of a new run see as `github.run_id`.
+    fn github_run_id(&self, id: RunId) -> String {
+        id.to_string()
+    }
     /// Encodes a specification as the cluster stores it.
     fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, String>;
 }
@@ -99,6 +103,25 @@ pub fn expand(files: &[(String, Vec<u8>)], occasion: &Occasion<'_>, mint: &mut d
             vec![NewRun::failed(mint.run_id(), path.clone(), format!("{path}: not run, because {why}"))]
         }
     }
+}
+
+/// Why a run of a valid workflow would be too large, if that shows without an event.
+#[must_use]
+pub fn too_large((path, bytes): (&str, &[u8]), files: &dyn Files, mint: &dyn Mint) -> Option<String> {
+    let library = Library::new(files);
+    let files = Used::new(&library);
+    let workflow = lint_of(bytes, None, &files).0.ok()?;
+    let (event, facts) = (Event::of(EventKind::Push), Facts::default());
+    let occasion =
+        Occasion { event: &event, only_path: "", facts: &facts, files: &crate::NoFiles, changed: &|| None };
+    let run = new_run(
+        (RunId(0), 1),
+        (path, bytes, &workflow),
+        (&occasion, &contexts::payload(&event)),
+        (files, mint),
+    );
+    let why = run.and_then(small_enough).err()?;
+    Some(why.strip_prefix(&format!("{path}: "))?.to_owned()).filter(|why| why.starts_with(jobs::TOO_LARGE))
 }
 
 /// Why an event does not start a valid workflow. None if it does.
@@ -236,7 +259,7 @@ fn new_run(
     let name = name_of(workflow, path);
     let facts = Facts {
         workflow: name.clone(),
-        run_id: id.to_string(),
+        run_id: mint.github_run_id(id),
         run_number,
         path: path.to_owned(),
         ..occasion.facts.clone()

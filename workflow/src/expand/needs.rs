@@ -50,6 +50,13 @@ pub(super) fn depends_on_needs(job: &Job) -> bool {
     asks || job.condition.as_ref().is_some_and(|condition| !plain(condition.expression.text()))
 }
 
+/// Whether a job's condition must be evaluated again for a rerun.
+pub(super) fn depends_on_attempt(job: &Job) -> bool {
+    job.condition
+        .as_ref()
+        .is_some_and(|condition| condition.written.to_ascii_lowercase().contains("run_attempt"))
+}
+
 fn computed<T>(found: Option<&Located<Dynamic<T>>>) -> Option<&Expression> {
     match &found?.value {
         Dynamic::Is(_) => None,

@@ -2,36 +2,33 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use domain::{Action, Annotation, Native, Outcome, StepSpec, Variables};
+use domain::{Annotation, Outcome, Variables};
 
+use super::background::Background;
 use super::commands::Command;
-use super::contexts::of_action;
 use super::end::{Annotations, End, Note};
-use super::evaluate::{Evaluator, replace, to_object};
+use super::evaluate::{Evaluator, replace};
 use super::kept::Kept;
-use super::level::{self, Level};
-use super::order::{Args, Given, Image, Next, Order, What};
+use super::late::Found;
+use super::level::Level;
+use super::order::{Given, Mode, Next, Order, What};
 use super::over::{Over, Understood};
-use super::programs::{self, Early, Later, Stage, StepPath, ToDo, UsedProgram, input, last_of_each};
-use super::shell;
+use super::programs::{self, Early, Later, Stage, StepPath, ToDo, UsedProgram};
 use crate::budget::size_of_variables;
-use crate::contexts;
 use crate::expression::Environment;
-use crate::graph;
-
-/// The same as GitHub's.
-const MAX_NESTING: usize = 10;
 
 /// The order that is being carried out.
 #[derive(Debug, Clone)]
-struct Open {
-    order: Order,
+pub(super) struct Open {
+    pub(super) order: Order,
     stage: Stage,
     /// The action whose program runs, if it brings its own.
     used: Option<UsedProgram>,
-    may_fail: bool,
+    pub(super) may_fail: bool,
     /// The level of the action whose time limit applies, if it ends before the step's own.
-    limited_by: Option<usize>,
+    pub(super) limited_by: Option<usize>,
+    /// The script to show in the log.
+    pub(super) shown: Option<String>,
     /// What the commands in its output have set.
     commands: Understood,
     refused: Option<&'static str>,
@@ -53,8 +50,11 @@ pub struct Course {
     /// What actions have saved for their later parts.
     pub(super) states: BTreeMap<StepPath, Variables>,
     kept: Kept,
-    open: Option<Open>,
-    count: u32,
+    pub(super) open: Option<Open>,
+    pub(super) background: Background,
+    /// The answer to the last [`Next::Read`].
+    pub(super) found: Option<(StepPath, Found)>,
+    pub(super) count: u32,
     /// Milliseconds. Pauses of the job do not count.
     pub(super) now: u64,
     /// The last step that was reported as started.
@@ -66,7 +66,7 @@ pub struct Course {
     pub(super) annotations: Annotations,
     /// Why the current action fails.
     why_within: Option<String>,
-    notes: Vec<Note>,
+    pub(super) notes: Vec<Note>,
     end: Option<End>,
 }
 
@@ -83,6 +83,8 @@ impl Course {
             states: BTreeMap::new(),
             kept: Kept::default(),
             open: None,
+            background: Background::default(),
+            found: None,
             count: 0,
             now: 0,
             begun: None,
@@ -141,11 +143,19 @@ impl Course {
 
     /// The order with this number has started.
     pub fn started(&mut self, number: u32) {
-        let open = self.open.as_ref().filter(|open| open.order.number == number);
-        if let Some(step) = open.filter(|open| open.stage == Stage::Main).map(|open| open.order.step) {
-            self.begin_limits();
-            self.begin(step);
+        let open = self.open.as_mut().filter(|open| open.order.number == number && open.stage == Stage::Main);
+        let Some(open) = open else { return };
+        let (step, mode) = (open.order.step, open.order.mode);
+        let shown = open.shown.take_if(|_| mode != Mode::Detach);
+        match mode {
+            Mode::Foreground => {
+                self.begin_limits();
+                self.begin(step);
+            }
+            Mode::Detach => self.notes.push(Note::Detached { step }),
+            Mode::Join { .. } => self.notes.push(Note::Started { step }),
         }
+        self.notes.extend(shown.map(|text| Note::Script { step, text }));
     }
 
     /// Handles a command from the output of the current step.
@@ -183,7 +193,11 @@ impl Course {
         if over.outcome == Outcome::TimedOut {
             self.end_limit(open.limited_by);
         }
-        if over.outcome == Outcome::Skipped {
+        let mode = open.order.mode;
+        if mode == Mode::Detach && over.outcome != Outcome::Skipped {
+            return self.detach(open);
+        }
+        if mode == Mode::Foreground && over.outcome == Outcome::Skipped || mode == Mode::Detach {
             // It was ordered before the stop was known. Evaluate the step's condition again.
             let again = self.stopped.is_some() && !open.order.stopping;
             if let (true, Stage::Post, Some(used)) = (again, open.stage, open.used) {
@@ -233,6 +247,15 @@ impl Course {
         }
         let reason = if reason.is_empty() { describe(step, exit_code, over.signal, outcome) } else { reason };
         match open.stage {
+            Stage::Main if mode != Mode::Foreground => {
+                let is_cancelled = matches!(mode, Mode::Join { cancel: true, .. });
+                self.finish_background(
+                    (step, is_cancelled),
+                    (exit_code, over.signal, outcome),
+                    (may_fail, &outputs),
+                    reason,
+                );
+            }
             Stage::Main => self.finish((exit_code, over.signal, outcome), may_fail, &outputs, reason),
             Stage::Pre | Stage::Post if outcome == Outcome::Succeeded || may_fail => {}
             stage => {
@@ -293,6 +316,11 @@ impl Course {
                 level.run_out();
             }
             let Some(step) = level.step() else {
+                if last == 0
+                    && let Some(next) = self.join_the_rest()
+                {
+                    return next;
+                }
                 match (self.levels.len() > 1).then(|| self.levels.pop()).flatten() {
                     Some(level) => self.leave(level, files),
                     None => match self.next_later(files) {
@@ -310,134 +338,20 @@ impl Course {
             match self.prepare(&step, files) {
                 Ok(None) => {}
                 Ok(Some(next)) => return next,
-                Err(why) => {
-                    let at = self.index();
-                    self.begin(at);
-                    self.say(at, &why);
-                    self.finish((None, None, Outcome::Failed), false, &[], why);
-                }
+                Err(why) => self.fail_step(why, false),
             }
         }
     }
 
-    /// Creates the order for a step. None if the step is skipped or is a composite action, whose steps come
-    /// next.
-    fn prepare(&mut self, step: &StepSpec, files: &dyn Environment) -> Result<Option<Next>, String> {
-        let place = Evaluator::place(&self.given.path, step);
-        let around = self.env_around();
-        let mut e = self.evaluator(&around, files, place);
-        let own = e.variables("env", &step.env)?;
-        let env = [around, own.clone()].concat();
-        e.contexts = self.contexts(&env);
-        if self.levels.len() == 1 && step.name.contains("${{") && !is_about_secrets(step) {
-            // If a name cannot be evaluated or would show a secret, keep it as written.
-            let name = e.text("name", &step.name).ok().filter(|name| !self.holds_secret(name));
-            self.notes.extend(name.map(|name| Note::Named { step: self.index(), name }));
-        }
-        let status = self.levels[self.levels.len() - 1].status(self.stopped.is_some());
-        if !e.condition(&step.condition, status)? {
-            self.finish((None, None, Outcome::Skipped), false, &[], String::new());
-            return Ok(None);
-        }
-        let may_fail = e.boolean("continue-on-error", &step.continue_on_error)?;
-        let own_limit = e.minutes("timeout-minutes", &step.timeout_minutes)?;
-        let mut used = None;
-        let what = match &step.action {
-            Action::Composite { path, inputs, steps, outputs, source } => {
-                let lasting =
-                    e.condition(&step.condition, graph::Steps { cancelled: true, ..status }) == Ok(true);
-                e.contexts = of_action(&e.contexts, source.as_ref());
-                let inputs = e.variables("with", &last_of_each(inputs))?;
-                if self.levels.len() > MAX_NESTING {
-                    return Err(format!("{path}: actions are nested more than {MAX_NESTING} levels deep"));
-                }
-                let inputs = to_object(&inputs);
-                let path = self.directory(source.as_ref(), path);
-                let (outputs, index, source) = (outputs.clone(), self.index(), (**source).clone());
-                let env = [self.env_of_actions(), own].concat();
-                let (limit_ms, ends_at) = (own_limit, None);
-                let action = level::Action {
-                    path,
-                    source,
-                    inputs,
-                    outputs,
-                    env,
-                    limit_ms,
-                    ends_at,
-                    may_fail,
-                    lasting,
-                };
-                self.begin(index);
-                self.levels.push(Level::new(steps, Some(action)));
-                return Ok(None);
-            }
-            Action::Run { script, shell, working_directory } => {
-                let shell = e.text("shell", shell)?;
-                // With `container:`, the default shell is sh, even if the image has bash.
-                let image = self.before().text("container", &self.given.spec.container.image);
-                let is_own = self.given.spec.expressions && image.is_ok_and(|image| !image.is_empty());
-                let argv = shell::argv(if is_own && shell.trim().is_empty() { "sh" } else { &shell })?;
-                What::Run {
-                    script: shell::framed(&argv, e.text("run", script)?),
-                    argv,
-                    cwd: e.text("working-directory", working_directory)?,
-                    env: self.with_facts(env, &self.called()),
-                    path: self.paths.clone(),
-                }
-            }
-            Action::Native { what, with, version } => {
-                let mut with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
-                if *what == Native::Checkout && input(&with, "token").is_empty() {
-                    // The default in GitHub's own action.
-                    let token = e.contexts.get("github").map(|github| contexts::of(github, &["token"]));
-                    with.extend(
-                        token.filter(|token| !token.is_empty()).map(|token| ("token".to_owned(), token)),
-                    );
-                }
-                let env = self.with_facts(env, &self.called());
-                What::Native { what: *what, version: **version, with, env, post: None }
-            }
-            Action::Docker { image, with } => {
-                let with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
-                What::Docker {
-                    image: Image::Name(e.text("uses", image)?),
-                    entrypoint: input(&with, "entrypoint"),
-                    args: Args::Text(input(&with, "args")),
-                    with,
-                    env: self.with_facts(env, &self.called()),
-                    path: self.paths.clone(),
-                }
-            }
-            Action::Program(program) => {
-                let of = UsedProgram {
-                    path: self.path(),
-                    program: (**program).clone(),
-                    own_env: step.env.clone(),
-                    env_around: self.env_of_actions(),
-                    called: self.called(),
-                    contexts: e.contexts.clone(),
-                    may_fail,
-                    limit_ms: own_limit,
-                };
-                let what = self.program(&of, Stage::Main, files)?;
-                used = Some(of);
-                what
-            }
-        };
-        let last = self.levels.len() == 1
-            && self.later.is_empty()
-            && self.levels[0].at + 1 == self.levels[0].steps.len()
-            && matches!(step.action, Action::Run { .. });
-        let (timeout_ms, limited_by) = self.limit(own_limit);
-        let mut next = self.order(self.index(), timeout_ms, (Stage::Main, used), what);
-        if let (Some(open), Next::Order(order)) = (&mut self.open, &mut next) {
-            (open.limited_by, open.may_fail) = (limited_by, may_fail);
-            (open.order.last, order.last) = (last, last);
-        }
-        Ok(Some(next))
+    /// Ends the current step, which could not be started.
+    pub(super) fn fail_step(&mut self, why: String, may_fail: bool) {
+        let at = self.index();
+        self.begin(at);
+        self.say(at, &why);
+        self.finish((None, None, Outcome::Failed), may_fail, &[], why);
     }
 
-    fn order(
+    pub(super) fn order(
         &mut self,
         step: u16,
         timeout_ms: u64,
@@ -446,13 +360,22 @@ impl Course {
     ) -> Next {
         self.count += 1;
         let stopping = self.stopped.is_some();
-        let order = Order { number: self.count, step, stopping, timeout_ms, last: false, what };
+        let order = Order {
+            number: self.count,
+            step,
+            stopping,
+            timeout_ms,
+            last: false,
+            mode: Mode::Foreground,
+            what,
+        };
         self.open = Some(Open {
             order: order.clone(),
             stage,
             used,
             may_fail: false,
             limited_by: None,
+            shown: None,
             commands: Understood::default(),
             refused: None,
         });
@@ -466,13 +389,13 @@ impl Course {
     }
 
     /// Fails the job for something other than a step. Later steps run only if their conditions allow a failure.
-    fn fail_outside_steps(&mut self, outcome: Outcome, why: String) {
+    pub(super) fn fail_outside_steps(&mut self, outcome: Outcome, why: String) {
         self.first.get_or_insert((outcome, why));
         self.levels[0].outcome.get_or_insert(outcome);
     }
 
     /// Ends the current step, whether or not it was run.
-    fn finish(
+    pub(super) fn finish(
         &mut self,
         (exit_code, signal, outcome): (Option<i32>, Option<i32>, Outcome),
         may_fail: bool,
@@ -480,6 +403,15 @@ impl Course {
         reason: String,
     ) {
         let (index, top) = (self.index(), self.levels.len() == 1);
+        if top && self.levels[0].step().is_some_and(|step| *step.background) {
+            self.levels[0].at += 1;
+            return self.finish_background(
+                (index, false),
+                (exit_code, signal, outcome),
+                (may_fail, outputs),
+                reason,
+            );
+        }
         let last = self.levels.len() - 1;
         let conclusion = self.levels[last].finish(outcome, may_fail, outputs);
         if !top {
@@ -527,16 +459,16 @@ impl Course {
     }
 
     /// Where the current step is: its index at each level.
-    fn path(&self) -> StepPath {
+    pub(super) fn path(&self) -> StepPath {
         self.levels.iter().map(|level| level.at).collect()
     }
 
     /// The index of the job's current step, also within an action.
-    fn index(&self) -> u16 {
+    pub(super) fn index(&self) -> u16 {
         self.levels[0].at as u16
     }
 
-    fn begin(&mut self, step: u16) {
+    pub(super) fn begin(&mut self, step: u16) {
         if self.begun != Some(step) && usize::from(step) >= self.levels[0].at {
             self.begun = Some(step);
             self.notes.push(Note::Started { step });
@@ -546,14 +478,6 @@ impl Course {
     pub(super) fn say(&mut self, step: u16, words: &str) {
         self.notes.push(Note::Said { step, words: words.to_owned() });
     }
-}
-
-/// Whether a step is named after a line of its script that may have a value which is not masked yet, or is a part of a
-/// secret.
-fn is_about_secrets(step: &StepSpec) -> bool {
-    let name = step.name.to_ascii_lowercase();
-    matches!(&step.action, Action::Run { script, .. } if step.name == crate::title_of(script))
-        && (name.contains("add-mask") || name.contains("secrets"))
 }
 
 fn describe(index: u16, exit_code: Option<i32>, signal: Option<i32>, outcome: Outcome) -> String {

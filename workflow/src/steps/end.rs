@@ -14,6 +14,10 @@ pub enum Note {
         /// Index of the step.
         step: u16,
     },
+    /// The step has started in the background. [`Note::Started`] follows just before its output.
+    Detached { step: u16 },
+    /// The script that starts now, with the values of its expressions.
+    Script { step: u16, text: String },
     /// The step's display name was an expression and has been evaluated. It is whole, so that secrets can be found in it.
     Named { step: u16, name: String },
     /// A line for the step's log.

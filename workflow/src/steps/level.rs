@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{ActionSource, Outcome, StepSpec, Variables};
+use domain::{ActionSource, LateAction, Outcome, StepSpec, Variables};
 
 use super::evaluate::to_object;
 use crate::expression::{Object, Value};
@@ -99,11 +99,27 @@ impl Level {
         may_fail: bool,
         outputs: &[(String, String)],
     ) -> Outcome {
+        let conclusion = self.record(self.at, outcome, may_fail, outputs);
+        if !matches!(conclusion, Outcome::Succeeded | Outcome::Skipped) {
+            self.outcome.get_or_insert(conclusion);
+        }
+        self.at += 1;
+        conclusion
+    }
+
+    /// Adds a step to the context `steps`, and returns its conclusion.
+    pub(super) fn record(
+        &mut self,
+        step: usize,
+        outcome: Outcome,
+        may_fail: bool,
+        outputs: &[(String, String)],
+    ) -> Outcome {
         let conclusion = match outcome {
             Outcome::Failed | Outcome::TimedOut if may_fail => Outcome::Succeeded,
             other => other,
         };
-        if let Some(id) = self.step().map(|step| step.id.clone()).filter(|id| !id.is_empty()) {
+        if let Some(id) = self.steps.get(step).map(|step| step.id.clone()).filter(|id| !id.is_empty()) {
             let end = Value::object([
                 ("outputs", to_object(outputs)),
                 ("outcome", Value::text(word(outcome))),
@@ -111,10 +127,6 @@ impl Level {
             ]);
             self.done.push((id, end));
         }
-        if !matches!(conclusion, Outcome::Succeeded | Outcome::Skipped) {
-            self.outcome.get_or_insert(conclusion);
-        }
-        self.at += 1;
         conclusion
     }
 }
@@ -141,7 +153,9 @@ fn kind(step: &StepSpec) -> String {
         None => "self".to_owned(),
     };
     let of = match &step.action {
+        _ if matches!(step.late.as_deref(), Some(LateAction::InWorkspace { .. })) => of_source(&None),
         domain::Action::Run { .. } => "run".to_owned(),
+        domain::Action::Wait { .. } => "wait".to_owned(),
         domain::Action::Native { what, .. } => what.as_str().to_owned(),
         domain::Action::Docker { image, .. } => image.clone(),
         domain::Action::Composite { source, .. } => of_source(source),

@@ -7,6 +7,7 @@
 //! Must not depend on how a process is run, on the content of files
 //! ([`Environment`](crate::expression::Environment) reads them), or on clocks.
 
+mod background;
 pub mod commands;
 mod conclude;
 mod containers;
@@ -16,11 +17,13 @@ mod end;
 mod evaluate;
 mod files;
 mod kept;
+mod late;
 mod level;
 mod limits;
 pub mod matchers;
 mod order;
 mod over;
+mod prepare;
 mod programs;
 mod server_url;
 mod shell;
@@ -28,6 +31,8 @@ mod shell;
 pub use course::Course;
 pub use end::{End, Note};
 pub use evaluate::from_json;
-pub use order::{Args, Given, Image, Next, Order, What};
+pub use late::{Found, Wanted};
+pub use order::{Args, Given, Image, Mode, Next, Order, What};
 pub use over::{Answer, Over, Post, Written};
+pub use prepare::shows_values;
 pub use programs::input_variable;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use domain::{ActionSource, JobSpec, Native, Variables};
 
 use super::end::End;
+use super::late::Wanted;
 use crate::expression::Value;
 
 /// Everything a course needs to know about its job.
@@ -33,6 +34,8 @@ pub struct Given {
 pub enum Next {
     /// Carry this out, and report the result with [`Course::over`](super::Course::over).
     Order(Order),
+    /// Read this action, and report it with [`Course::read`](super::Course::read).
+    Read(Wanted),
     /// An order is still being carried out.
     Wait,
     /// The job has ended.
@@ -51,7 +54,21 @@ pub struct Order {
     pub timeout_ms: u64,
     /// Nothing follows, however this ends.
     pub last: bool,
+    pub mode: Mode,
     pub what: What,
+}
+
+/// A background step has two orders with the same [`What::Run`]. Its output belongs to the second.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    Foreground,
+    /// Start the process. The order ends at once.
+    Detach,
+    /// Wait for the process that the order with this number has started, or end it.
+    Join {
+        detached: u32,
+        cancel: bool,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

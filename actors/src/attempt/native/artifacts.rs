@@ -16,7 +16,7 @@ use super::NativeContext;
 use super::inside::Inside;
 use crate::attempt::Parts;
 use crate::attempt::control::Directories;
-use crate::contexts::environment::WORKSPACE;
+use crate::attempt::workspace::Workspace;
 
 #[derive(Debug, thiserror::Error)]
 pub(in crate::attempt) enum UploadError {
@@ -176,18 +176,23 @@ pub(super) fn of_run(ctx: &NativeContext) -> BTreeMap<String, Listed> {
 }
 
 /// The job's directories without its container.
-pub(in crate::attempt) fn layout(parts: &Parts, directories: &Directories) -> Layout {
+pub(in crate::attempt) fn layout(parts: &Parts, directories: &Directories, workspace: &Workspace) -> Layout {
     let shared = |on_node: &Path, to: &str| Shared {
         on_node: on_node.to_owned(),
         in_job: parts.seen(on_node, to).into(),
     };
     let [event, temp] = directories.given().map(|mount| shared(&mount.from, &mount.to));
-    Layout { workspace: shared(&directories.workspace, WORKSPACE), temp, event: event.in_job, home: None }
+    Layout {
+        workspace: shared(&directories.workspace, &workspace.path),
+        temp,
+        event: event.in_job,
+        home: None,
+    }
 }
 
 /// The job's directories, with its container if these paths need it.
 pub(super) async fn layout_for(ctx: &NativeContext, paths: &str) -> Result<(Layout, Option<Inside>), String> {
-    let layout = layout(&ctx.parts, &ctx.directories);
+    let layout = layout(&ctx.parts, &ctx.directories, &ctx.workspace);
     let inside = if layout.needs_container(paths) { Inside::of(ctx).await? } else { None };
     let home = inside.as_ref().map(|inside| Path::new("/").join(&inside.home));
     Ok((Layout { home, ..layout }, inside))

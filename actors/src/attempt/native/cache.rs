@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use super::inputs::{flag, known};
 use super::inside::Inside;
 use super::{Inputs, NativeContext, NativeDone, Post};
-use crate::contexts::environment::WORKSPACE;
 use storage::blobs::{Put, blocking};
 use storage::caches::archive::Archive;
 use storage::caches::{self, Kept, Paths, Places, Root, key};
@@ -69,10 +68,6 @@ async fn keep_or_warn(ctx: &NativeContext, key: &str, path: &str) -> Result<Nati
     Ok(NativeDone::default())
 }
 
-fn workspace_of(ctx: &NativeContext) -> String {
-    ctx.parts.seen(&ctx.directories.workspace, WORKSPACE)
-}
-
 fn repo_of(ctx: &NativeContext) -> Result<RepoId, String> {
     Ok(ctx.repo.as_ref().ok_or("this run belongs to no repository, so it has no caches")?.0)
 }
@@ -86,7 +81,7 @@ async fn find(ctx: &NativeContext, with: &Inputs) -> Result<(NativeDone, bool), 
         flag("fail-on-cache-miss", inputs.get("fail-on-cache-miss"))?,
     );
     let keys = key::all(inputs.get("key"), inputs.get("restore-keys")).map_err(|e| e.to_string())?;
-    let paths = match Paths::parse(inputs.get("path"), &workspace_of(ctx)) {
+    let paths = match Paths::parse(inputs.get("path"), &ctx.workspace.path) {
         Ok(paths) => Some(paths),
         Err(error) if inputs.get("path").is_empty() => return Err(error.to_string()),
         // It may be valid on GitHub, and a job works without its cache.
@@ -172,7 +167,7 @@ async fn bring(ctx: &NativeContext, entry: &CacheEntry, paths: Paths) -> Result<
 /// Saves the files that match the paths, and tells the cluster.
 async fn keep(ctx: &NativeContext, key: &str, path: &str) -> Result<(), String> {
     key::check(key).map_err(|e| e.to_string())?;
-    let paths = Paths::parse(path, &workspace_of(ctx)).map_err(|e| e.to_string())?;
+    let paths = Paths::parse(path, &ctx.workspace.path).map_err(|e| e.to_string())?;
     let repo = repo_of(ctx)?;
     if !key::may_keep(&ctx.event) {
         ctx.lines.say("Caches are not saved for runs from forks.").await;

@@ -5,12 +5,12 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use domain::Repo;
+use domain::{Merge, Repo};
 use rustix::fs::OFlags;
+use sha2::{Digest, Sha256};
 
 use super::credentials::{Credentials, Pushing};
 use super::{Inputs, NativeContext, NativeDone};
-use crate::contexts::environment::WORKSPACE;
 use crate::contexts::urls;
 use addresses::Trust;
 use sources::{
@@ -167,7 +167,7 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         ctx.repo.as_ref().ok_or("there is no repository to check out: this run belongs to none")?;
     let named = ctx.env.iter().rev().find(|(name, _)| name == "GITHUB_REPOSITORY");
     let mut wanted = Wanted::of(with, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
-    wanted.path = below(&ctx.parts.seen(&ctx.directories.workspace, WORKSPACE), &wanted.path)?;
+    wanted.path = below(&ctx.workspace.path, &wanted.path)?;
     for name in &wanted.unknown {
         ctx.lines.warn(&format!("{name}: actions/checkout has no such input")).await;
     }
@@ -185,17 +185,16 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     let Wanted { path, git_ref, depth, tags, .. } = wanted;
     // Fetch a commit by its id, so that one that is no longer on a branch is found too.
     let commit = git_ref.to_ascii_lowercase();
-    let (wanted_ref, wanted_commit) = match (git_ref.is_empty(), is_commit_id(&commit)) {
+    let (built_ref, built_commit) = ctx.event.built();
+    // The forge may not have the merge of a pull request, or may have another one by now.
+    let names_merge =
+        |merge: &Merge| commit == merge.commit || git_ref == merge.git_ref && !merge.object.is_empty();
+    let merge = ctx.event.merge.as_deref().filter(|merge| git_ref.is_empty() || names_merge(merge));
+    let (wanted_ref, wanted_commit) = match (git_ref.is_empty() || merge.is_some(), is_commit_id(&commit)) {
         (true, _) => (ctx.event.git_ref.clone(), ctx.event.commit.clone()),
         (false, true) => (String::new(), commit),
         (false, false) => (git_ref, String::new()),
     };
-    if !wanted.clean && holds_checkout(ctx, &path).await? {
-        return Err(format!(
-            "clean: an earlier step has checked something out into {path:?}, and a checkout leaves nothing there that is not its \
-             commit's; leave `clean` out, or name another `path`"
-        ));
-    }
     let (parts, is_stranger) = (&ctx.parts, ctx.event.from_fork);
     let sparse = (!wanted.sparse.is_empty()).then_some(Sparse { patterns: wanted.sparse, cone: wanted.cone });
     let submodules = (wanted.submodules != Nesting::None).then(|| Submodules {
@@ -207,9 +206,15 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     });
     let large_files = wanted.lfs.then(|| LargeFiles { url: url.clone(), given: !is_stranger });
     let source = Source { repo: *id, url, git_ref: wanted_ref, commit: wanted_commit };
-    let Point { git_ref, commit } = parts.mirrors.ensure(&source).await.map_err(|e| e.to_string())?;
+    let Point { git_ref, commit } = match merge {
+        Some(merge) => {
+            parts.mirrors.ensure_merge(&source, merge).await.map_err(|e| e.to_string())?;
+            Point { git_ref: built_ref.to_owned(), commit: built_commit.to_owned() }
+        }
+        None => parts.mirrors.ensure(&source).await.map_err(|e| e.to_string())?,
+    };
     let mirror: PathBuf = parts.mirrors.dir(*id);
-    if is_stranger && commit != ctx.event.commit {
+    if is_stranger && commit != ctx.event.commit && merge.is_none() {
         let seen = parts.mirrors.is_seen(&source, &commit).await;
         if !seen.map_err(|e| e.to_string())? {
             return Err(format!("ref: {commit} is on no branch and no tag, and this run is for a fork"));
@@ -217,8 +222,11 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     }
     let outputs = [("ref", &git_ref), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
-    let said = checkout(Checkout {
-        objects_seen_at: (!is_stranger).then(|| parts.seen(&mirror.join("objects"), OBJECTS)),
+    // Images that the job's own engine builds may get a copy of the workspace, but never the mirror's objects.
+    let shares_objects = !is_stranger && ctx.engine.is_none();
+    let staged = Checkout {
+        objects_seen_at: shares_objects.then(|| parts.seen(&mirror.join("objects"), OBJECTS)),
+        over: None,
         mirror,
         origin,
         config,
@@ -236,13 +244,30 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         owner,
         timeout: parts.options.git_timeout,
         writing: Some(ctx.writing.clone()),
-    })
-    .await
-    .map_err(|e| e.to_string())?;
-    for line in said {
+    };
+    put(ctx, staged, wanted.clean).await?;
+    Ok(NativeDone { outputs, ..NativeDone::default() })
+}
+
+/// Checks out. Unless it must be `clean`, the untracked files of an earlier checkout of the same repository stay.
+async fn put(ctx: &NativeContext, mut wanted: Checkout, clean: bool) -> Result<(), String> {
+    let record =
+        ctx.directories.staging.join(format!("checkout-{}", hex::encode(Sha256::digest(&wanted.path))));
+    let (mirror, commit) = (wanted.mirror.to_string_lossy().into_owned(), wanted.commit.clone());
+    if !clean && holds_checkout(ctx, &wanted.path).await? {
+        let earlier = tokio::fs::read_to_string(&record).await.unwrap_or_default();
+        wanted.over = match earlier.split_once(' ') {
+            Some((earlier, from)) if from == mirror => Some(earlier.to_owned()),
+            // Another repository. The same one has a second mirror with its history.
+            Some((_, from)) if Path::new(from).with_extension("") != wanted.mirror.with_extension("") => None,
+            _ => Some(commit.clone()),
+        };
+    }
+    for line in checkout(wanted).await.map_err(|e| e.to_string())? {
         ctx.lines.say(&line).await;
     }
-    Ok(NativeDone { outputs, ..NativeDone::default() })
+    let written = tokio::fs::write(&record, format!("{commit} {mirror}")).await;
+    written.map_err(|error| format!("cannot write {}: {error}", record.display()))
 }
 
 /// The URL of the run's repository on its forge's web server, if that is known.
@@ -251,7 +276,7 @@ fn web_url(repo: &Repo) -> Option<CloneUrl> {
     CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), urls::repository(repo))).ok()
 }
 
-/// Checks out a commit of another repository of the same forge, without history. Reads only what the step's `token`
+/// Checks out a commit of another repository of the same forge. Reads only what the step's `token`
 /// or `ssh-key` allows: the job has no right to the credentials of the run's repository.
 async fn other(ctx: &NativeContext, wanted: Wanted) -> Result<NativeDone, String> {
     // Not from the environment: the job could name any server there.
@@ -270,18 +295,17 @@ async fn other(ctx: &NativeContext, wanted: Wanted) -> Result<NativeDone, String
         (None, token) => url.with_token(token).map_err(|error| format!("repository: {error}"))?,
     };
     let repository = ActionRepository { url: url.clone(), trust: Trust::Registered };
-    let (mirror, Point { git_ref, commit }) =
-        ctx.parts.mirrors.bring_other(&repository, &wanted.git_ref).await.map_err(|e| e.to_string())?;
-    if wanted.depth != 1 {
-        ctx.lines.say("fetch-depth: only the last commit of another repository is fetched").await;
-    }
+    let brought =
+        ctx.parts.mirrors.bring_other(&repository, &wanted.git_ref, wanted.depth != 1 || wanted.tags);
+    let (mirror, Point { git_ref, commit }) = brought.await.map_err(|e| e.to_string())?;
     let owner = owner(ctx).await?;
     let Pushing { origin, config } = wanted.persisted().prepare(ctx, &url, owner).await?;
     let outputs = [("ref", &wanted.git_ref), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
     let sparse = (!wanted.sparse.is_empty()).then_some(Sparse { patterns: wanted.sparse, cone: wanted.cone });
-    checkout(Checkout {
+    let staged = Checkout {
         objects_seen_at: None,
+        over: None,
         mirror,
         origin,
         config,
@@ -290,17 +314,16 @@ async fn other(ctx: &NativeContext, wanted: Wanted) -> Result<NativeDone, String
         path: wanted.path,
         git_ref,
         commit,
-        depth: 1,
-        tags: false,
+        depth: wanted.depth,
+        tags: wanted.tags,
         sparse,
         submodules: None,
         large_files: None,
         owner,
         timeout: ctx.parts.options.git_timeout,
         writing: Some(ctx.writing.clone()),
-    })
-    .await
-    .map_err(|e| e.to_string())?;
+    };
+    put(ctx, staged, wanted.clean).await?;
     Ok(NativeDone { outputs, ..NativeDone::default() })
 }
 

@@ -1,7 +1,7 @@
 //! Runs steps with a container of their own (`uses: docker://IMAGE`). It has the workspace, the network and
 //! the limits of the job's container, which waits meanwhile.
 //!
-//! The workspace is mounted at the job's own path and at `/github/workspace`, as on GitHub.
+//! The workspace is mounted at the job's own paths and at `/github/workspace`, as on GitHub.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
@@ -20,7 +20,6 @@ use super::{DockerDone, Inputs, NativeContext, image_of};
 use crate::attempt::control::Directories;
 use crate::attempt::images::ImageSource;
 use crate::attempt::{Parts, toolkit};
-use crate::contexts::environment::WORKSPACE;
 use containers::{Beside, BesideSpec, ContainerId, Extras, Mount, Part};
 use storage::logs::Stream;
 
@@ -60,8 +59,8 @@ pub(super) async fn run(
     }
     let mut mounts =
         vec![Mount::writable(files.clone(), COMMANDS), Mount::writable(home(&ctx.directories), GITHUB_HOME)];
-    let workspace = |place| Mount::writable(ctx.directories.workspace.clone(), place);
-    mounts.extend([WORKSPACE, GITHUB_WORKSPACE].map(workspace));
+    mounts.extend(ctx.workspace.all_mounts(&ctx.directories));
+    mounts.push(Mount::writable(ctx.directories.workspace.clone(), GITHUB_WORKSPACE));
     mounts.extend(ctx.directories.given());
     mounts.extend(ctx.engine.iter().chain(&ctx.objects).cloned());
     let access = toolkit::access(ctx.directories.clone()).await;
@@ -97,7 +96,7 @@ pub(super) async fn run(
         image,
         permit: ctx.directories.permit.clone(),
         mounts,
-        workdir: Some(WORKSPACE.to_owned()),
+        workdir: Some(ctx.workspace.path.clone()),
         env: environment(
             &[vec![("HOME".to_owned(), GITHUB_HOME.to_owned())], defaults, ctx.env.clone()].concat(),
             with,
@@ -107,7 +106,7 @@ pub(super) async fn run(
         resources: ctx.resources,
         pids: parts.options.pids,
         slot: ctx.slot,
-        extras: Extras { devices, ..Extras::default() },
+        extras: Extras { devices, cpu_weight_millis: ctx.cpu_weight_millis, ..Extras::default() },
         lease: ctx.lease.clone(),
     };
     let source =
@@ -126,12 +125,7 @@ pub(super) async fn run(
     }
     let exit = parts.executor.wait(&id).await.map_err(|e| e.to_string())?;
     if exit.oom_killed {
-        ctx.lines
-            .say(&format!(
-                "out of memory: a process was killed; the step has {} MiB",
-                ctx.resources.memory_mib
-            ))
-            .await;
+        ctx.lines.say(&ctx.size.out_of_memory()).await;
     }
     // The container is removed after its result is stored. Until then a restarted node must find it, or the
     // step would run again.

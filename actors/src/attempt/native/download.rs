@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::artifacts::{layout_for, of_run};
 use super::inputs::{Known, flag, known};
 use super::inside::Inside;
+use super::upload::{ADDS_TO_ARTIFACTS, whole_name};
 use super::{Inputs, NativeContext, NativeDone};
 
 const INPUTS: [&str; 8] =
@@ -36,12 +37,20 @@ pub(super) async fn run(ctx: &NativeContext, version: u16, with: &Inputs) -> Res
         Some(run) => catalog::of_run(&ctx.parts.replica.state(), run, std::iter::empty()),
         None => of_run(ctx),
     };
-    let chosen = choose(&all, &inputs)?;
+    let mut chosen = choose(&all, &inputs)?;
     let is_named = !inputs.get("name").is_empty() || !inputs.get("artifact-ids").is_empty();
     let is_single = chosen.len() == 1 && (is_named || version >= 5);
+    let has_parts = version == ADDS_TO_ARTIFACTS;
+    if has_parts {
+        let names: Vec<_> = chosen.iter().map(|one| whole_name(&one.name)).collect();
+        chosen = all.values().filter(|one| names.contains(&whole_name(&one.name))).collect();
+        // The file that was uploaded last wins.
+        chosen.sort_by_key(|one| one.entry.map(|entry| entry.id));
+    }
     let (mut files, mut bytes) = (0, 0);
     for artifact in &chosen {
-        let folder = if merge || is_single { to.clone() } else { to.join(&artifact.name) };
+        let name = if has_parts { whole_name(&artifact.name) } else { &artifact.name };
+        let folder = if merge || is_single { to.clone() } else { to.join(name) };
         let brought = bring(ctx, artifact, folder, &layout, inside.as_ref()).await;
         brought.map_err(|why| format!("cannot download the artifact {:?}: {why}", artifact.name))?;
         let totals = artifact.contents.totals();
@@ -70,11 +79,12 @@ fn other_run(ctx: &NativeContext, inputs: &Known) -> Result<Option<RunId>, Strin
         return Err("run-id: a run for a fork can download only its own artifacts".to_owned());
     }
     let (state, named) = (ctx.parts.replica.state(), inputs.get("run-id"));
-    // The event names a partial rerun by the id of its first run.
-    let is_cause =
-        |cause: &RunId| state.first_runs.get(cause).map_or(*cause, |first| first.id).to_string() == named;
+    // The event names a rerun by the id of its first run.
+    let is_cause = |cause: &RunId| {
+        state.runs.get(cause).is_some_and(|run| run.github_id(*cause, state.first_runs.get(cause)) == named)
+    };
     let run = ctx.event.cause.filter(is_cause);
-    let run = run.or_else(|| named.parse().ok().filter(|_| !ctx.event.from_fork));
+    let run = run.or_else(|| state.find_run(named.parse().ok()?).filter(|_| !ctx.event.from_fork));
     let repo = ctx.repo.as_ref().map(|(id, _)| *id);
     let run = run.filter(|run| repo.is_some() && state.runs.get(run).is_some_and(|run| run.repo == repo));
     run.map(Some)

@@ -24,6 +24,8 @@ use workflow::steps::{Args, Image};
 
 use super::Parts;
 use super::control::Directories;
+use super::size::Size;
+use super::workspace::Workspace;
 use containers::{Lease, Mount};
 use storage::logs::Stream;
 
@@ -43,6 +45,10 @@ pub(super) struct NativeContext {
     pub(super) lease: Lease,
     /// Resources of the job's own container.
     pub(super) resources: Resources,
+    pub(super) cpu_weight_millis: Option<u32>,
+    /// That of the whole job.
+    pub(super) size: Size,
+    pub(super) workspace: Workspace,
     pub(super) repo: Option<(RepoId, Repo)>,
     pub(super) event: Arc<Event>,
     pub(super) directories: Directories,
@@ -126,12 +132,19 @@ pub(super) async fn run(
     (what, version): (Native, u16),
     with: &Inputs,
 ) -> Result<NativeDone, String> {
+    let respell = |(name, value): (&String, &String)| {
+        (
+            name.clone(),
+            if name.eq_ignore_ascii_case("path") { ctx.workspace.respelled(value) } else { value.clone() },
+        )
+    };
+    let with = &with.iter().map(respell).collect();
     match what {
         Native::Checkout => checkout::run(ctx, with).await,
         Native::Cache => cache::run(ctx, with).await,
         Native::CacheRestore => cache::restore(ctx, with).await,
         Native::CacheSave => cache::save(ctx, with).await,
-        Native::UploadArtifact => upload::run(ctx, with).await,
+        Native::UploadArtifact => upload::run(ctx, version, with).await,
         Native::DownloadArtifact => download::run(ctx, version, with).await,
     }
 }

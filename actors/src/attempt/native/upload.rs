@@ -10,7 +10,7 @@ use storage::artifacts::{Error, Selection, Stage, Take, View, named};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
-use super::artifacts::{Upload, layout_for};
+use super::artifacts::{Upload, UploadError, layout_for};
 use super::inputs::{flag, known};
 use super::{Inputs, NativeContext, NativeDone};
 
@@ -18,8 +18,10 @@ const INPUTS: [&str; 7] =
     ["name", "path", "if-no-files-found", "retention-days", "overwrite", "include-hidden-files", "archive"];
 /// Inputs without effect: each block is compressed if that makes it smaller.
 const IGNORED: [&str; 1] = ["compression-level"];
+/// Up to this version, a second upload with the same name adds its files.
+pub(super) const ADDS_TO_ARTIFACTS: u16 = 3;
 
-pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone, String> {
+pub(super) async fn run(ctx: &NativeContext, version: u16, with: &Inputs) -> Result<NativeDone, String> {
     let inputs = known(ctx, "actions/upload-artifact", with, &INPUTS, &IGNORED).await;
     let mut upload = Upload {
         parts: Arc::clone(&ctx.parts),
@@ -52,15 +54,19 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         }
     }
     named::check_name(&upload.name).map_err(|e| e.to_string())?;
-    if upload.added().is_some() {
-        return done(ctx, &upload, Vec::new()).await;
+    let part = Upload { name: part_name(&upload.name, ctx.attempt.job.index, ctx.order), ..upload.clone() };
+    if let Some(added) = [&upload, &part].into_iter().find(|one| one.added().is_some()) {
+        return done(ctx, added, Vec::new()).await;
     }
-    let (warnings, contents) = upload.store(select().await?).await.map_err(|e| e.to_string())?;
-    for warning in warnings {
-        ctx.lines.warn(&warning).await;
-    }
-    if let Some(contents) = contents {
-        return done(ctx, &upload, upload.add(contents).await.map_err(|e| e.to_string())?).await;
+    let stored = match store(ctx, &upload, select().await?).await {
+        Err(UploadError::NameTaken { .. }) if version == ADDS_TO_ARTIFACTS => {
+            upload = part;
+            store(ctx, &upload, select().await?).await
+        }
+        stored => stored,
+    };
+    if let Some(loose) = stored.map_err(|e| e.to_string())? {
+        return done(ctx, &upload, loose).await;
     }
     let why = format!("no files were found with the provided path: {}", paths.replace('\n', ", "));
     match if_none {
@@ -69,6 +75,36 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         _ => ctx.lines.warn(&why).await,
     }
     Ok(NativeDone::default())
+}
+
+/// Returns the loose files of the artifact. None if no file is selected.
+async fn store(
+    ctx: &NativeContext,
+    upload: &Upload,
+    select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
+) -> Result<Option<Vec<Artifact>>, UploadError> {
+    let (warnings, contents) = upload.store(select).await?;
+    for warning in warnings {
+        ctx.lines.warn(&warning).await;
+    }
+    match contents {
+        Some(contents) => upload.add(contents).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// A stored artifact never changes. What is added to it becomes another one, with a name that no other step has.
+fn part_name(name: &str, job: u16, order: u32) -> String {
+    format!("{name}~{job}.{order}")
+}
+
+/// The name of the artifact that this one is a part of, or else its own.
+pub(super) fn whole_name(name: &str) -> &str {
+    let is_mark = |mark: &str| {
+        mark.split_once('.')
+            .is_some_and(|(job, order)| job.parse::<u16>().is_ok() && order.parse::<u32>().is_ok())
+    };
+    name.rsplit_once('~').filter(|(_, mark)| is_mark(mark)).map_or(name, |(whole, _)| whole)
 }
 
 /// An invalid value is only a warning, because workflows for release 0.1 may have any.

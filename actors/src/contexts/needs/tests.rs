@@ -63,6 +63,7 @@ impl Cluster {
             shares_actions: false.into(),
             public_badges: false.into(),
             over: None,
+            checks: Default::default(),
         });
         let (repo, name, value) = (REPO, "V".to_owned(), "of the repository".to_owned());
         cluster.done(Command::PutVariable { repo, name, value });
@@ -89,6 +90,7 @@ impl Cluster {
             reason: String::new(),
             triggers: None,
             numbers_from: None,
+            merge: None.into(),
         });
         cluster
     }

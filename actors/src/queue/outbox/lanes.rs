@@ -20,6 +20,8 @@ const MAX_REQUESTS_PER_SERVER: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Waiting {
     pub(super) run: RunId,
+    /// The index of the job that it is about. None for the whole run.
+    pub(super) job: Option<u16>,
     pub(super) repo: RepoId,
     pub(super) commit: String,
     /// The URL of the forge's API.
@@ -126,7 +128,13 @@ mod tests {
     use crate::queue::pause::{PAUSE_MAX, PAUSE_MIN};
 
     fn waiting(run: u128, repo: u128, server: &str) -> Waiting {
-        Waiting { run: RunId(run), repo: RepoId(repo), commit: run.to_string(), server: server.to_owned() }
+        Waiting {
+            run: RunId(run),
+            repo: RepoId(repo),
+            commit: run.to_string(),
+            server: server.to_owned(),
+            job: None,
+        }
     }
 
     fn runs(taken: &[Waiting]) -> Vec<u128> {

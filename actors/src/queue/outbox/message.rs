@@ -1,9 +1,10 @@
-//! Builds the commit status of a run from the state at that moment. Pure.
+//! Builds the commit status of a run or a job from the state at that moment. Pure.
 //!
 //! Must not depend on how it is sent, or on any opened secret.
 
 use domain::{
-    ClusterState, DeliveryState, EventKind, Job, JobState, Outcome, Repo, Run, RunId, Sealed, StatusApi,
+    ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, Run, RunId, Sealed,
+    StatusApi,
 };
 use forge::Forge;
 use forge::status::State;
@@ -24,8 +25,8 @@ pub(super) struct Message {
     pub(super) token: Sealed,
 }
 
-/// The message about a run. None when no forge is to be told.
-pub(super) fn of(state: &ClusterState, id: RunId) -> Option<Message> {
+/// The message about a run, or about its job with this index. None when no forge is to be told.
+pub(super) fn of(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Message> {
     let run = state.runs.get(&id)?;
     let repo = state.repos.get(&run.repo?)?;
     let StatusApi { forge, api_url, token } = repo.access.status.as_ref()?;
@@ -33,7 +34,10 @@ pub(super) fn of(state: &ClusterState, id: RunId) -> Option<Message> {
     if run.event.commit.is_empty() {
         return None;
     }
-    let (told, description) = standing(state, id, run);
+    let ((told, description), job) = match job.map(|index| JobId { run: id, index }) {
+        None => (standing(state, id, run), None),
+        Some(id) => state.jobs.get(&id).map(|job| (standing_of_job(state, id, job), Some(job)))?,
+    };
     Some(Message {
         forge,
         api_url: api_url.clone(),
@@ -41,7 +45,7 @@ pub(super) fn of(state: &ClusterState, id: RunId) -> Option<Message> {
         repository: name_at_forge(repo, forge),
         commit: run.event.commit.clone(),
         state: told,
-        context: context(state, run),
+        context: context(state, repo, run, job),
         description,
         token: token.clone(),
     })
@@ -53,8 +57,9 @@ pub(super) fn has_begun(state: &ClusterState, id: RunId) -> bool {
 }
 
 /// Named after the workflow, or its path if another workflow of the same delivery has that name. Includes the
-/// event unless it is a push, because runs of both events may concern one commit.
-fn context(state: &ClusterState, run: &Run) -> String {
+/// event unless it is a push, because runs of both events may concern one commit. A job is named by its key, which
+/// unlike its name is unique and known from the start.
+fn context(state: &ClusterState, repo: &Repo, run: &Run, job: Option<&Job>) -> String {
     let delivery = run.delivery.and_then(|id| state.deliveries.get(&id));
     let others = match delivery.map(|delivery| &delivery.state) {
         Some(DeliveryState::Expanded { runs, .. }) => &runs[..],
@@ -65,10 +70,33 @@ fn context(state: &ClusterState, run: &Run) -> String {
         .filter_map(|id| state.runs.get(id))
         .any(|other| other.name == run.name && other.path != run.path);
     let name = if run.name.is_empty() || taken { &run.path } else { &run.name };
+    let name = job.map_or_else(|| name.to_string(), |job| format!("{name} / {}", job.key));
     match run.event.kind {
         EventKind::Push => format!("troupe / {name}"),
+        // A forge has one list of required statuses for pull requests and their merge queue.
+        EventKind::MergeGroup if job.is_some() || repo.checks.shares_status_names => {
+            format!("troupe / {name} ({})", EventKind::PullRequest.as_str())
+        }
         other => format!("troupe / {name} ({})", other.as_str()),
     }
+}
+
+/// As on GitHub, a skipped job counts as passed.
+fn standing_of_job(state: &ClusterState, id: JobId, job: &Job) -> (State, String) {
+    let Some(outcome) = job.outcome() else { return (State::Pending, "waiting or running".to_owned()) };
+    let told = match job.result().unwrap_or(outcome) {
+        Outcome::Succeeded | Outcome::Skipped => State::Success,
+        Outcome::Cancelled => State::Cancelled,
+        Outcome::Failed | Outcome::TimedOut => State::Failure,
+        Outcome::Lost => State::Error,
+    };
+    let how = outcome.as_str().replace('_', " ");
+    let description = match state.reasons.get(&id) {
+        Some(why) => format!("{how}: {why}"),
+        None if job.started_at.0 == 0 => how,
+        None => format!("{how} after {}", seconds(job.finished_at.millis_since(job.started_at) / 1000)),
+    };
+    (told, description)
 }
 
 fn standing(state: &ClusterState, id: RunId, run: &Run) -> (State, String) {

@@ -10,7 +10,7 @@ mod message;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::{ClusterState, Command, Effect, Fence, RepoId, ReportStatus, RunId};
+use domain::{ClusterState, Command, Effect, Fence, JobId, JobStatusSent, RepoId, ReportStatus, RunId};
 use forge::Forge;
 use forge::status::{self, Next, State, Status};
 use metrics::{counter, gauge};
@@ -44,7 +44,7 @@ struct Sent {
 enum How {
     /// Nothing is left to send about this state.
     Over {
-        /// The status sent was "pending", so the start of the run is still to be reported.
+        /// The status does not say that the run has started, so that is still to be reported.
         waits: bool,
     },
     /// The request must be repeated.
@@ -89,13 +89,18 @@ async fn drain(shared: &Shared, stop: &CancellationToken) -> Result<(), ActorPro
         }
         let state = shared.replica.state();
         begun.retain(|run| state.runs.get(run).is_some_and(|run| run.outcome.is_none()));
-        lanes.keep(|run| state.outbox.contains(&run) || begun.contains(&run));
+        lanes.keep(|run| {
+            state.outbox.contains(&run) || begun.contains(&run) || noted_jobs(&state, run).next().is_some()
+        });
         for one in lanes.take(waiting(&state, &begun), Instant::now()) {
-            let Some(message) = message::of(&state, one.run) else {
+            let Some(message) = message::of(&state, one.run, one.job) else {
                 lanes.done(one.repo, one.run);
                 continue;
             };
-            let at = state.outbox.get(&one.run).map(|notice| notice.fence);
+            let at = match one.job {
+                None => state.outbox.get(&one.run).map(|notice| notice.fence),
+                Some(index) => state.job_outbox.get(&JobId { run: one.run, index }).copied(),
+            };
             requests.spawn(send(shared.clone(), post.clone(), one, message, at));
         }
     }
@@ -108,27 +113,50 @@ fn wants_begin(state: &ClusterState, run: RunId) -> bool {
     to.is_some_and(|to| to.forge == Forge::GitLab.as_str())
 }
 
-/// What to send, oldest first: notices in the outbox, and runs that have started since their last status.
+/// The indices of a run's jobs whose statuses wait.
+fn noted_jobs(state: &ClusterState, run: RunId) -> impl Iterator<Item = u16> {
+    let from = state.job_outbox.range(JobId { run, index: 0 }..);
+    from.take_while(move |(job, _)| job.run == run).map(|(job, _)| job.index)
+}
+
+/// The command that takes a status out of the outbox.
+fn sent_command(run: RunId, job: Option<u16>, fence: Fence) -> Command {
+    match job {
+        None => Command::NoticeSent { run, fence },
+        Some(index) => JobStatusSent { job: JobId { run, index }, fence }.into(),
+    }
+}
+
+/// What to send, oldest first: notices in the outbox, and runs that have started since their last status. Then the
+/// first job of each run, because a repository has one request at a time.
 fn waiting<'a>(
     state: &'a ClusterState,
     begun: &'a BTreeSet<RunId>,
 ) -> impl Iterator<Item = Waiting> + use<'a> {
     let noted = state.outbox.iter().map(|(run, _)| *run);
     let begun = begun.iter().filter(|run| !state.outbox.contains(run) && message::has_begun(state, **run));
-    noted.chain(begun.copied()).filter_map(|run| {
+    let first = state.job_outbox.iter().next().map(|(job, _)| *job);
+    let jobs = std::iter::successors(first, |job| {
+        let later = JobId { run: RunId(job.run.0.checked_add(1)?), index: 0 };
+        state.job_outbox.range(later..).next().map(|(job, _)| *job)
+    });
+    let runs = noted.chain(begun.copied()).map(|run| (run, None));
+    runs.chain(jobs.map(|job| (job.run, Some(job.index)))).filter_map(|(run, job)| {
         let of = state.runs.get(&run)?;
         let repo = of.repo?;
         let server = state.repos.get(&repo)?.access.status.as_ref()?.api_url.clone();
-        Some(Waiting { run, repo, commit: of.event.commit.clone(), server })
+        Some(Waiting { run, job, repo, commit: of.event.commit.clone(), server })
     })
 }
 
 /// Removes notices that nobody needs, because the repository is gone or no longer has commit statuses.
 async fn drop_unwanted(shared: &Shared, state: &ClusterState, stop: &CancellationToken) {
-    let unwanted = state.outbox.iter().filter(|(run, _)| message::of(state, **run).is_none());
-    let unwanted: Vec<_> = unwanted.take(DROPPED).map(|(run, notice)| (*run, notice.fence)).collect();
-    for (run, fence) in unwanted {
-        let drop = Command::NoticeSent { run, fence };
+    let runs = state.outbox.iter().map(|(run, notice)| (*run, None, notice.fence));
+    let all = runs.chain(state.job_outbox.iter().map(|(job, fence)| (job.run, Some(job.index), *fence)));
+    let unwanted = all.filter(|(run, job, _)| message::of(state, *run, *job).is_none());
+    let unwanted: Vec<_> = unwanted.take(DROPPED).collect();
+    for (run, job, fence) in unwanted {
+        let drop = sent_command(run, job, fence);
         match stop.run_until_cancelled(shared.replica.propose(drop)).await {
             Some(Ok(_)) => {}
             Some(Err(error)) => return tracing::debug!(%error, "failed to remove obsolete notices"),
@@ -153,13 +181,13 @@ fn settle(lanes: &mut Lanes, begun: &mut BTreeSet<RunId>, sent: Sent) {
 }
 
 fn measure(state: &ClusterState) {
-    gauge!(OUTBOX_NOTICES).set(state.outbox.len() as f64);
+    gauge!(OUTBOX_NOTICES).set((state.outbox.len() + state.job_outbox.len()) as f64);
     gauge!(OUTBOX_OLDEST).set(age_seconds(state, state.outbox.iter().map(|(_, notice)| notice.at)));
 }
 
 /// Sends one message, and removes the notice when nothing is left to say.
 async fn send(shared: Shared, post: Post, one: Waiting, message: Message, at: Option<Fence>) -> Sent {
-    let Waiting { run, repo, .. } = one;
+    let Waiting { run, job, repo, .. } = one;
     let options = shared.outbox();
     let sent = |how| Sent { run, repo, how };
     let token = match options.vault.open(&message.name, Purpose::Statuses, &message.token.0) {
@@ -169,7 +197,10 @@ async fn send(shared: Shared, post: Post, one: Waiting, message: Message, at: Op
             return sent(How::Again { failure: Failure::Unanswered(SEALED_PAUSE), why: error.to_string() });
         }
     };
-    let target_url = format!("{}/runs/{run}", options.base_url);
+    let target_url = match job {
+        None => format!("{}/runs/{run}", options.base_url),
+        Some(index) => format!("{}/jobs/{}", options.base_url, JobId { run, index }),
+    };
     let request = status::request(&Status {
         forge: message.forge,
         api_url: &message.api_url,
@@ -208,12 +239,12 @@ async fn send(shared: Shared, post: Post, one: Waiting, message: Message, at: Op
     count(message.forge, if refusal.is_some() { "never" } else { "told" });
     report(&shared, repo, refusal).await;
     if let Some(fence) = at
-        && let Err(error) = shared.replica.propose(Command::NoticeSent { run, fence }).await
+        && let Err(error) = shared.replica.propose(sent_command(run, job, fence)).await
     {
         // The status is sent again, by this leader or the next.
         return sent(How::Again { failure: Failure::Unanswered(Duration::ZERO), why: error.to_string() });
     }
-    sent(How::Over { waits: message.state == State::Pending })
+    sent(How::Over { waits: job.is_some() || message.state == State::Pending })
 }
 
 /// Records for `troupe health` that a forge refuses statuses, or accepts them again.

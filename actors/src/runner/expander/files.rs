@@ -74,23 +74,26 @@ impl AtCommit {
 
     fn ask_what_changed(&self, event: &Event) -> Option<Vec<String>> {
         let found = self.runtime.block_on(async {
-            match (event.kind, &self.head) {
-                (EventKind::PullRequest, _) => {
-                    let (base, head) = (&event.base_ref, &event.commit);
-                    self.mirrors.changed_paths_of_pull_request(self.repo, base, head).await
+            let head = match (event.kind, &self.head) {
+                (_, Some(head)) => self.mirrors.ensure(head).await?.commit,
+                (EventKind::PullRequest, None) => event.commit.clone(),
+                _ => {
+                    return self
+                        .mirrors
+                        .changed_paths(self.repo, &event.before, &event.commit)
+                        .await
+                        .map(Some);
                 }
-                (_, Some(head)) => {
-                    let head = self.mirrors.ensure(head).await?.commit;
-                    self.mirrors.changed_paths_of_pull_request(self.repo, &event.base_ref, &head).await
-                }
-                _ => self.mirrors.changed_paths(self.repo, &event.before, &event.commit).await,
-            }
+            };
+            let bases = super::merging::bases(event);
+            let bases = Vec::from_iter(bases.iter().map(String::as_str));
+            self.mirrors.changed_paths_of_pull_request(self.repo, &bases, &head).await
         });
         found
             .inspect_err(
                 |error| tracing::warn!(%error, "cannot list an event's changed paths: ignoring path filters"),
             )
-            .ok()
+            .ok()?
     }
 }
 

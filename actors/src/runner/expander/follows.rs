@@ -22,11 +22,12 @@ pub(super) fn payload(state: &ClusterState, cause: RunId, told: &str) -> String 
     // The id and number that the run's own jobs saw.
     let facts = crate::contexts::known(None, cause, run, state.first_runs.get(&cause));
     let of_run = json!({
-        "id": facts.run_id,
+        "id": facts.run_id.parse::<u64>().map_or_else(|_| json!(facts.run_id), |number| json!(number)),
         "name": &*run.name,
         "display_title": &*run.title,
         "path": &*run.path,
         "run_number": facts.run_number,
+        "run_attempt": facts.run_attempt,
         "event": run.event.kind.as_str(),
         "status": action,
         "conclusion": conclusion,

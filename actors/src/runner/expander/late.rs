@@ -86,6 +86,7 @@ mod tests {
                 shares_actions: false.into(),
                 public_badges: false.into(),
                 over: None,
+                checks: Default::default(),
             },
         );
         let pushes = [

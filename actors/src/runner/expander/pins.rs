@@ -14,7 +14,7 @@ use workflow::model::Pinned;
 use super::ending::Trouble;
 use crate::published::Rules;
 
-pub(super) struct Pins {
+pub(crate) struct Pins {
     mirrors: Mirrors,
     rules: Arc<Rules>,
     /// Private repositories whose actions the runs may use.
@@ -28,12 +28,12 @@ pub(super) struct Pins {
 
 impl Pins {
     /// Must be called inside a Tokio runtime.
-    pub(super) fn new(mirrors: Mirrors, rules: Arc<Rules>, shared: Vec<CloneUrl>) -> Self {
+    pub(crate) fn new(mirrors: Mirrors, rules: Arc<Rules>, shared: Vec<CloneUrl>) -> Self {
         let (known, trouble) = (Mutex::default(), Mutex::default());
         Self { mirrors, rules, shared, known, trouble, runtime: Handle::current() }
     }
 
-    pub(super) fn pin(&self, at: &Remote) -> Pinned {
+    pub(crate) fn pin(&self, at: &Remote) -> Pinned {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&at.place()).cloned();
         if let Some(known) = known {
             return known;
@@ -43,7 +43,7 @@ impl Pins {
         found
     }
 
-    pub(super) fn prefer_javascript(&self) -> bool {
+    pub(crate) fn prefer_javascript(&self) -> bool {
         self.rules.prefer_javascript
     }
 
@@ -67,7 +67,7 @@ impl Pins {
         }
     }
 
-    pub(super) fn file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
+    pub(crate) fn file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
         let repository = self.rules.used(source, &self.shared).ok()?;
         let read = self.mirrors.read_action_file(&repository, &source.commit, path);
         self.runtime.block_on(read).map_err(|error| self.noted(error)).ok()?
@@ -89,6 +89,14 @@ impl Pins {
             self.trouble.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(trouble);
         }
         why
+    }
+
+    /// Why a server could not be asked.
+    pub(crate) fn outage(&self) -> Option<String> {
+        match self.trouble()? {
+            Trouble::Outside(why) | Trouble::Broken(why) => Some(why),
+            Trouble::Missing(_) | Trouble::Never(_) => None,
+        }
     }
 
     /// Why the runs cannot be created now. The next try looks everything up again.

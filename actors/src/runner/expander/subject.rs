@@ -5,7 +5,7 @@
 use std::time::Instant;
 
 use domain::{Event, EventKind};
-use sources::{Error, Mirrors, Point, Source};
+use sources::{Error, Mirrors, Point, Source, is_commit_id};
 use workflow::contexts;
 
 use super::ending::{self, Trouble};
@@ -25,6 +25,15 @@ pub(super) async fn find(
     since: Instant,
 ) -> Result<Subject, Trouble> {
     let named = source(&event.git_ref, &event.commit);
+    if let Some(merge) = &*event.merge {
+        // The pull request is merged, so its head is not built, and need not exist any more.
+        let commit = match mirrors.ensure(&named).await {
+            Err(Error::NoSuchCommit { .. }) if is_commit_id(&event.commit) => event.commit.clone(),
+            Err(Error::NoSuchCommit { .. }) => merge.commit.clone(),
+            found => found?.commit,
+        };
+        return Ok(Subject { git_ref: event.git_ref.clone(), commit, is_own: true });
+    }
     let Point { git_ref, commit } = match event.kind {
         EventKind::Push | EventKind::MergeGroup if !event.commit.is_empty() => {
             mirrors.ensure_on_ref(&named).await?
@@ -52,9 +61,12 @@ pub(super) async fn find(
     Ok(Subject { git_ref, commit, is_own })
 }
 
-/// Where the head of a `pull_request_target` event is. Its runs do not use it, but `paths` filters do. If the
-/// forge has other refs for pull requests, the commit is found by its id.
-pub(super) fn head(event: &Event, source: impl Fn(&str, &str) -> Source) -> Option<Source> {
+/// Where the head of a pull request is, if the runs do not use it: `paths` filters do. If the forge has other refs
+/// for pull requests, the commit is found by its id.
+pub(super) fn head(event: &Event, source: impl Fn(&str, &str) -> Source, is_own: bool) -> Option<Source> {
+    if !is_own {
+        return Some(source(&event.git_ref, &event.commit));
+    }
     if event.kind != EventKind::PullRequestTarget {
         return None;
     }

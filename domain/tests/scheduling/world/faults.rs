@@ -1,6 +1,5 @@
 //! What users, operators and broken machines do to the cluster.
 
-use domain::limits::MAX_JOBS_PER_RUN;
 use domain::{AnnounceContents, CacheEntry, Command, NewJob, NodeId, PutPolicy, RepoId};
 
 use super::{LEASE, World};
@@ -26,9 +25,9 @@ impl World {
             return;
         }
         let (repo, count) = (self.draw.pick(&self.repos), (self.draw.within(1..=5) * self.scale) as usize);
-        for first in (0..count).step_by(MAX_JOBS_PER_RUN) {
-            let jobs =
-                (0..MAX_JOBS_PER_RUN.min(count - first) as u16).map(|index| self.new_job(index)).collect();
+        let most = domain::limits::jobs_per_run(domain::Release::SECOND);
+        for first in (0..count).step_by(most) {
+            let jobs = (0..most.min(count - first) as u16).map(|index| self.new_job(index)).collect();
             self.log.push(repo, jobs);
         }
     }

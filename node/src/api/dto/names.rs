@@ -121,8 +121,12 @@ pub const EVENT_TYPES: &[&str] = &[
 
 /// IDs of runs, deliveries, tokens and clusters.
 pub const ULID: &str = "^[0-7][0-9A-HJKMNP-TV-Z]{25}$";
+/// See [`domain::RunKey`].
+pub const RUN_KEY: &str = "^([0-7][0-9A-HJKMNP-TV-Z]{25}|[0-9]{15})$";
 /// `RUN.INDEX`.
 pub const JOB_ID: &str = r"^[0-7][0-9A-HJKMNP-TV-Z]{25}\.[0-9]{1,5}$";
+/// The same in a request, where the run may be a number.
+pub const JOB_KEY: &str = r"^([0-7][0-9A-HJKMNP-TV-Z]{25}|[0-9]{15})\.[0-9]{1,5}$";
 /// `RUN.INDEX/NUMBER`.
 pub const ATTEMPT_ID: &str = r"^[0-7][0-9A-HJKMNP-TV-Z]{25}\.[0-9]{1,5}/[0-9]{1,5}$";
 pub const NODE_ID: &str = "^[0-9a-f]{16}$";

@@ -59,6 +59,17 @@ pub struct PutRepo {
     /// True if its badges can be read without a token. Default for a new repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_badges: Option<bool>,
+    /// True if a pull request is built as merged into its base, false if its head is built. Default for a new
+    /// repository: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub builds_merge: Option<bool>,
+    /// True if the commit statuses of a merge queue are named like those of pull requests. Default for a new
+    /// repository: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shares_status_names: Option<bool>,
+    /// True if each job has a commit status beside that of its run. Default for a new repository: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_statuses: Option<bool>,
 }
 
 // Not derived, so that secrets are never shown.
@@ -124,6 +135,15 @@ pub struct RepoView {
     /// True if its badges can be read without a token.
     #[serde(default)]
     pub public_badges: bool,
+    /// True if a pull request is built as merged into its base.
+    #[serde(default)]
+    pub builds_merge: bool,
+    /// True if the commit statuses of a merge queue are named like those of pull requests.
+    #[serde(default)]
+    pub shares_status_names: bool,
+    /// True if each job has a commit status.
+    #[serde(default)]
+    pub job_statuses: bool,
     /// Labels added to every job of the repository.
     pub labels: Vec<String>,
     /// Time when the repository was registered.
@@ -161,6 +181,9 @@ impl RepoView {
             docker: *repo.docker,
             shares_actions: *repo.shares_actions,
             public_badges: *repo.public_badges,
+            builds_merge: repo.checks.builds_merge,
+            shares_status_names: repo.checks.shares_status_names,
+            job_statuses: repo.checks.has_job_statuses,
             labels: repo.labels.iter().map(str::to_owned).collect(),
             created_at: repo.created_at.0,
         }

@@ -6,7 +6,7 @@ use domain::{Job, Requirements};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Submit, by_name};
+use super::{Submit, by_name, is_default};
 use crate::api::Problem;
 
 /// What a job asks of its node, besides labels.
@@ -16,6 +16,12 @@ pub struct RequirementsView {
     pub cpu_millis: u32,
     /// Memory in MiB.
     pub memory_mib: u32,
+    /// True if the job may also use the CPUs that others leave idle.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub idle_cpus: bool,
+    /// True if the job gets a fair part of its node's memory, and `memory_mib` is the least that this can be.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fair_memory: bool,
     /// Disk space in MiB.
     pub disk_mib: u32,
     /// Number of devices of each kind.
@@ -36,6 +42,8 @@ impl RequirementsView {
         Self {
             cpu_millis: job.resources.cpu_millis,
             memory_mib: job.resources.memory_mib,
+            idle_cpus: job.sizing.has_idle_cpus,
+            fair_memory: job.sizing.has_fair_memory,
             disk_mib: more.disk_mib,
             devices: by_name(&more.devices, |count| *count),
             require: more.require.as_ref().map(ToString::to_string),

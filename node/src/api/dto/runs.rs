@@ -199,6 +199,12 @@ pub struct RunView {
     pub git_ref: String,
     /// Commit that the run is for.
     pub commit: String,
+    /// For a pull request, the commit that its jobs build in place of `commit`: the merge with its base.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub merge_commit: Option<String>,
+    /// What the run's jobs see as `github.run_id`. Requests may name the run by it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub github_run_id: Option<String>,
     /// Title of the run: the workflow's `run-name`, or the first line of the commit message.
     pub title: String,
     /// Who caused the run.
@@ -281,6 +287,8 @@ impl RunView {
             event: run.event.kind.as_str().to_owned(),
             git_ref: run.event.git_ref.clone(),
             commit: run.event.commit.clone(),
+            merge_commit: run.event.merge.as_ref().map(|merge| merge.commit.clone()),
+            github_run_id: run.is_like_github.then(|| run.github_id(id, state.first_runs.get(&id))),
             title: if run.title.is_empty() { run.event.title.clone() } else { run.title.to_string() },
             sender: run.event.sender.clone(),
             delivery: run.delivery.map(|id| id.to_string()),

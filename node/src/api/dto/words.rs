@@ -104,8 +104,10 @@ impl JobView {
     /// What the job asks of its node, as names and values. Leaves out what it does not use.
     pub(crate) fn placement_facts(&self) -> impl Iterator<Item = (&'static str, String)> {
         let asked = &self.requirements;
-        let cpus = format!("{} CPU", f64::from(asked.cpu_millis) / 1000.0);
-        let sizes = [(asked.memory_mib, "memory"), (asked.disk_mib, "disk")].into_iter();
+        let idle = if asked.idle_cpus { " and idle ones" } else { "" };
+        let cpus = format!("{} CPU{idle}", f64::from(asked.cpu_millis) / 1000.0);
+        let memory = if asked.fair_memory { "memory or more (a fair part of its node's)" } else { "memory" };
+        let sizes = [(asked.memory_mib, memory), (asked.disk_mib, "disk")].into_iter();
         let sizes = sizes.filter(|(mib, _)| *mib > 0).map(|(mib, of)| format!("{} {of}", mebibytes(mib)));
         let devices = asked.devices.iter().map(|(kind, count)| format!("{count} {kind}"));
         let facts = [

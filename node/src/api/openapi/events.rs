@@ -5,7 +5,7 @@ use domain::Right;
 use super::operation::{Access, Media, Operation, Parameter, Success, Values, of};
 use super::parameters::{NODE, RUN};
 use crate::api::dto::EventView;
-use crate::api::dto::names::{EVENT_ID, REPO_NAME, ULID};
+use crate::api::dto::names::{EVENT_ID, REPO_NAME, RUN_KEY};
 use crate::api::events;
 use crate::api::problem::Code;
 
@@ -37,7 +37,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation::get(
     Parameter {
         name: "run",
         about: "Send only events of this run and its jobs.",
-        values: Values::Text { pattern: ULID, example: RUN },
+        values: Values::Text { pattern: RUN_KEY, example: RUN },
     },
     Parameter {
         name: "node",

@@ -3,7 +3,7 @@
 //! Must not depend on the operations that use them.
 
 use super::operation::{Parameter, Values};
-use crate::api::dto::names::{JOB_ID, REPO_NAME, RULE_NAME, ULID};
+use crate::api::dto::names::{JOB_KEY, REPO_NAME, RULE_NAME, RUN_KEY, ULID};
 use crate::api::page;
 
 pub(super) const RUN: &str = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E";
@@ -34,11 +34,15 @@ pub(super) const OF_PATHS: &[Parameter] = &[
         about: "ID of the delivery.",
         values: Values::Text { pattern: ULID, example: RUN },
     },
-    Parameter { name: "run", about: "ID of the run.", values: Values::Text { pattern: ULID, example: RUN } },
+    Parameter {
+        name: "run",
+        about: "ID of the run, or the number that its jobs see as `github.run_id`. That names its latest rerun.",
+        values: Values::Text { pattern: RUN_KEY, example: RUN },
+    },
     Parameter {
         name: "job",
         about: "ID of the job: `RUN.INDEX`.",
-        values: Values::Text { pattern: JOB_ID, example: JOB },
+        values: Values::Text { pattern: JOB_KEY, example: JOB },
     },
     Parameter {
         name: "number",
@@ -100,5 +104,5 @@ pub(super) const fn cursor(pattern: &'static str, example: &'static str) -> Para
 }
 
 pub(super) const RUN_CURSOR: Parameter = cursor(ULID, RUN);
-pub(super) const JOB_CURSOR: Parameter = cursor(JOB_ID, JOB);
+pub(super) const JOB_CURSOR: Parameter = cursor(JOB_KEY, JOB);
 pub(super) const REPO_CURSOR: Parameter = cursor(REPO_NAME, "team/app");

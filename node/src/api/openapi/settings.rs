@@ -39,6 +39,12 @@ const ENVIRONMENT: Parameter = Parameter {
     values: Values::Text { pattern: "^.*$", example: "production" },
 };
 
+const OF_ENVIRONMENT: Parameter = Parameter {
+    about: "Select the variables of this environment, which override those of the repository for its jobs. \
+            Default: those of the repository.",
+    ..ENVIRONMENT
+};
+
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation::get(
         "/v1/repos/{repo}/secrets",
@@ -97,6 +103,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         Access::Token(Right::Read, |api, _, request| Box::pin(async move { variables::list(api, request) })),
     )
     .named(TAG, "listVariables", "List a repository's variables by name")
+    .query(&[OF_ENVIRONMENT])
     .answers(&[Success {
         status: 200,
         about: "All variables; `next` is null.",
@@ -111,6 +118,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         }),
     )
     .named(TAG, "putVariable", "Store a variable for a repository's workflows")
+    .query(&[OF_ENVIRONMENT])
     .takes(&[Media::Json(of::<PutVariable>())])
     .answers(&[
         Success {
@@ -134,13 +142,14 @@ pub(super) const OPERATIONS: &[Operation] = &[
         }),
     )
     .named(TAG, "removeVariable", "Remove a variable")
+    .query(&[OF_ENVIRONMENT])
     .answers(&[Success {
         status: 200,
         about: "The variable was removed.",
         media: &[Media::Json(of::<VariableRemoved>())],
         headers: &[],
     }])
-    .fails(&[Code::NotFound]),
+    .fails(&[Code::NotFound, Code::Conflict]),
     Operation::get(
         "/v1/repos/{repo}/environments",
         Access::Token(Right::Read, |api, _, request| {

@@ -96,7 +96,10 @@ impl Lines {
 /// Returns a step's name, and its script unless the name already shows all of it.
 fn shown(step: &StepSpec) -> (String, Vec<&str>) {
     let script = match &step.action {
-        Action::Run { script, .. } => script.trim_end().lines().collect(),
+        // The log itself has the other scripts.
+        Action::Run { script, .. } if !workflow::steps::shows_values(script) => {
+            script.trim_end().lines().collect()
+        }
         _ => Vec::new(),
     };
     let is_name = |line: &&str| step.name.strip_prefix("Run ") == Some(line);

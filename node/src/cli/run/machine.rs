@@ -22,8 +22,10 @@ const NAME: &str = "local";
 /// Time limit for the node to become its own leader.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Labels that the node always has: the usual ones for Linux in workflows.
-const LABELS: [&str; 6] =
-    ["self-hosted", "linux", "ubuntu-latest", "ubuntu-26.04", "ubuntu-24.04", "ubuntu-22.04"];
+const LABELS: [&str; 7] =
+    ["self-hosted", "linux", "ubuntu-latest", "ubuntu-26.04", "ubuntu-24.04", "ubuntu-22.04", "ubuntu-slim"];
+/// It has these, too, on an Arm machine.
+const ARM_LABELS: [&str; 3] = ["ubuntu-26.04-arm", "ubuntu-24.04-arm", "ubuntu-22.04-arm"];
 /// Time limit for the node to stop.
 const ENDING: Duration = Duration::from_secs(5);
 /// Time limit for removing what is left.
@@ -35,6 +37,8 @@ const BETWEEN: Duration = Duration::from_millis(100);
 const LOOKS: u32 = 2;
 /// Size of a log segment in MiB. Such a short-lived node needs no more.
 const LOG_MIB: u64 = 4;
+/// The least memory of a job that names no resources, if the machine has that much.
+const JOB_MIB: u32 = 4096;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -115,7 +119,8 @@ impl Machine {
             config.runner.reachable.push("*".to_owned());
         }
         let (known, more) = (config.runner.images.keys().cloned().collect::<Vec<_>>(), images);
-        config.node.labels.extend(LABELS.map(str::to_owned).into_iter().chain(known));
+        let of_arm = ARM_LABELS.into_iter().filter(|_| cfg!(target_arch = "aarch64"));
+        config.node.labels.extend(LABELS.into_iter().chain(of_arm).map(str::to_owned).chain(known));
         for (label, image) in more {
             config.node.labels.push(label.clone());
             if let Some(image) = image {
@@ -242,6 +247,9 @@ fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure>
     config.storage = config::Storage::default();
     config.github_app = config::GithubApp::default();
     config.raft.log_segment_mib = LOG_MIB;
+    // Fewer jobs at once are better than a build that is killed.
+    let with_enough_memory = crate::tree::capacity(&config.node).resources.memory_mib / JOB_MIB;
+    config.node.slots = config.node.slots.min(u16::try_from(with_enough_memory).unwrap_or(u16::MAX).max(1));
     // The start waits for the cluster to agree on this release, which is checked every second heartbeat.
     config.raft.heartbeat_ms = 10;
     Ok(())

@@ -237,14 +237,11 @@ async fn register(
     let body = PutRepo {
         clone_url: port.url.clone(),
         webhook_secret: Some(format!("{:032x}", rand::random::<u128>())),
-        labels: None,
-        token: None,
-        ssh_key: None,
-        statuses: None,
         approve_forks: Some(false),
         docker: Some(docker),
-        shares_actions: None,
-        public_badges: None,
+        // The working tree is what is built.
+        builds_merge: Some(false),
+        ..PutRepo::default()
     };
     let _answer: Value = client.call(Method::PUT, &at(repo), &body).await?;
     for (name, value) in secrets {

@@ -66,7 +66,8 @@ fn describe(run: &RunView, addr: &str) -> Result<(), Failure> {
         let shown = parts.iter().filter(|(_, text)| !text.is_empty());
         shown.map(|(before, text)| format!("{before}{text}")).collect::<String>()
     };
-    let commit = short_commit(&run.commit);
+    let merged = run.merge_commit.as_ref().map(|merge| format!(", merged as {}", short_commit(merge)));
+    let commit = format!("{}{}", short_commit(&run.commit), merged.unwrap_or_default());
     table::fields(&[
         ("run", run.id.clone()),
         ("repo", run.repo.clone().unwrap_or_default()),

@@ -1,0 +1,132 @@
+//! What the queue's policy says about the machines of workflow jobs: their size and image, and the labels that the
+//! cluster will never have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Policy;
+use super::policy::check_range;
+use super::requirements::check_count;
+use crate::limits::{MAX_NAME_BYTES, MAX_POLICY_ITEMS};
+use crate::{Labels, Outcome, RepoName, Resources, Sizing};
+
+/// For jobs that name none of this themselves.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Machine {
+    pub cpu_millis: Option<u32>,
+    pub memory_mib: Option<u32>,
+    pub image: Option<Arc<str>>,
+}
+
+/// Has no empty machines, except for `defaults`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Machines {
+    pub defaults: Machine,
+    pub repos: BTreeMap<RepoName, Machine>,
+    pub groups: BTreeMap<Arc<str>, Machine>,
+    pub labels: BTreeMap<Arc<str>, Machine>,
+}
+
+/// Labels, or beginnings of labels followed by `*`. Case does not matter.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct MissingLabels {
+    pub skip: BTreeSet<String>,
+    pub fail: BTreeSet<String>,
+}
+
+impl Machine {
+    /// What a job reserves at least, and what it gets beyond that.
+    pub(crate) fn size(&self) -> (Resources, Sizing) {
+        let resources = Resources {
+            cpu_millis: self.cpu_millis.unwrap_or(Resources::DEFAULT.cpu_millis),
+            memory_mib: self.memory_mib.unwrap_or(Resources::DEFAULT.memory_mib),
+        };
+        let (has_idle_cpus, has_fair_memory) = (self.cpu_millis.is_none(), self.memory_mib.is_none());
+        (resources, Sizing { is_unsized: true, has_idle_cpus, has_fair_memory })
+    }
+
+    fn check(&self, at: &str) -> Result<(), String> {
+        check_range(&format!("{at}.cpu_millis"), self.cpu_millis, 100, 256_000)?;
+        check_range(&format!("{at}.memory_mib"), self.memory_mib, 16, 4 << 20)?;
+        let is_name = |image: &&str| {
+            let is_odd = |c: char| c.is_whitespace() || c.is_control();
+            (1..=MAX_NAME_BYTES).contains(&image.len()) && !image.starts_with('-') && !image.contains(is_odd)
+        };
+        match self.image.as_deref().filter(|image| !is_name(image)) {
+            Some(image) => Err(format!("{at}.image is {image:.80?}, expected a name such as ubuntu:24.04")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Machines {
+    /// Each machine with the name of its table.
+    pub fn tables(&self) -> impl Iterator<Item = (String, &Machine)> {
+        std::iter::once(("defaults".to_owned(), &self.defaults))
+            .chain(self.repos.iter().map(|(name, machine)| (format!("repos.\"{name}\""), machine)))
+            .chain(self.groups.iter().map(|(name, machine)| (format!("groups.{name}"), machine)))
+            .chain(self.labels.iter().map(|(name, machine)| (format!("labels.{name:?}"), machine)))
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        check_count("tables with a size or an image", self.tables().count(), MAX_POLICY_ITEMS)?;
+        self.tables().try_for_each(|(at, machine)| machine.check(&at))
+    }
+}
+
+impl MissingLabels {
+    /// The first of these labels that is listed, and how its jobs end.
+    pub(crate) fn find<'a>(&self, labels: &'a Labels) -> Option<(&'a str, Outcome)> {
+        let listed = |patterns: &BTreeSet<String>| {
+            labels.iter().find(|label| patterns.iter().any(|pattern| matches(pattern, label)))
+        };
+        let failed = listed(&self.fail).map(|label| (label, Outcome::Failed));
+        failed.or_else(|| Some((listed(&self.skip)?, Outcome::Skipped)))
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        check_count("missing labels", self.skip.len() + self.fail.len(), MAX_POLICY_ITEMS)?;
+        if let Some(twice) = self.skip.intersection(&self.fail).next() {
+            return Err(format!("missing_labels has {twice:.80?} in both skip and fail"));
+        }
+        let is_pattern = |pattern: &&String| {
+            let start = pattern.strip_suffix('*').unwrap_or(pattern);
+            let is_odd = |c: char| c == '*' || c == ',' || c.is_whitespace() || c.is_control();
+            (1..=MAX_NAME_BYTES).contains(&pattern.len()) && !start.contains(is_odd)
+        };
+        match self.skip.iter().chain(&self.fail).find(|pattern| !is_pattern(pattern)) {
+            Some(odd) => {
+                Err(format!("missing_labels has {odd:.80?}, expected a label such as macos-15 or macos-*"))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+fn matches(pattern: &str, label: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(start) => label.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)),
+        None => label.eq_ignore_ascii_case(pattern),
+    }
+}
+
+impl Policy {
+    /// The machine for a job of this repository. Of several sizes the largest counts, because too little memory
+    /// breaks a build. Of several images, the repository's comes first, then its group's, then a label's. The
+    /// default image is left out, because those of the node's own labels come before it.
+    #[must_use]
+    pub fn machine(&self, repo: Option<&RepoName>, labels: &Labels) -> Machine {
+        let Machines { defaults, repos, groups, labels: by_label } = &*self.machines;
+        let own = repo.and_then(|repo| repos.get(repo));
+        let group = repo.filter(|_| !groups.is_empty()).and_then(|repo| groups.get(self.group_of(repo)?.0));
+        let all =
+            || own.into_iter().chain(group).chain(labels.iter().filter_map(|label| by_label.get(label)));
+        Machine {
+            cpu_millis: all().filter_map(|one| one.cpu_millis).max().or(defaults.cpu_millis),
+            memory_mib: all().filter_map(|one| one.memory_mib).max().or(defaults.memory_mib),
+            image: all().find_map(|one| one.image.clone()),
+        }
+    }
+}
