@@ -170,15 +170,14 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
     let seen: serde_json::Value = serde_json::from_str(&seen)?;
     let (host, labels) = (&seen[0]["HostConfig"], &seen[0]["Config"]["Labels"]);
     let expected = serde_json::json!({
-        "Privileged": false, "CapDrop": ["ALL"], "SecurityOpt": ["no-new-privileges"], "PidsLimit": 64,
+        "Privileged": false, "SecurityOpt": ["no-new-privileges"], "PidsLimit": 64,
         "Memory": 32 << 20, "MemorySwap": 32 << 20, "NanoCpus": 250_000_000, "IpcMode": "private", "PidMode": "",
-        "ShmSize": 1 << 20, "Tmpfs": { "/scratch": "size=1m" }, "UTSMode": "", "UsernsMode": "",
+        "ShmSize": 1 << 20, "UTSMode": "", "UsernsMode": "",
     });
-    for (name, value) in expected.as_object().ok_or("not a map")? {
-        assert_eq!(&host[name], value, "{name}");
-    }
+    container::assert_confined(host, &expected)?;
+    assert!(host["Tmpfs"]["/scratch"].as_str().is_some_and(|options| options.contains("size=1m")), "{host}");
     assert_eq!((&labels["a"], &labels["troupe.part"]), (&"b".into(), &"service:db".into()));
-    assert_eq!(host["NetworkMode"], format!("troupe-{}-slot-0", bench.node));
+    assert_eq!(container::networks(&seen[0]), [format!("troupe-{}-slot-0", bench.node)]);
     for greedy in ["--memory 65m", "--cpus 0.6"] {
         let spec = bench.beside(service("greedy"), &["true"], greedy)?;
         let error = bench.executor.start_beside(spec, false).await.err().ok_or(greedy)?;

@@ -7,7 +7,7 @@ use containers::init_binary;
 use containers::{ContainerSpec, DockerExecutor, DockerOptions, Error, Executor};
 use domain::Resources;
 
-use crate::container::{Bench, IMAGE, Result, said};
+use crate::container::{Bench, IMAGE, Result, is_podman, said};
 
 #[tokio::test]
 async fn image_with_an_unknown_user_is_refused_with_the_engine_message() -> Result {
@@ -40,7 +40,10 @@ async fn missing_image_at_start_is_not_the_jobs_fault() -> Result {
     let bench = Bench::new(23, DockerOptions::default())?;
     bench.plan("true", 500)?;
     let error = bench.executor.start(bench.spec("troupe/never-there:local", 0)).await;
-    assert!(matches!(&error, Err(Error::ImageGone(why)) if why.contains("No such image")), "{error:?}");
+    assert!(
+        matches!(&error, Err(Error::ImageGone(why)) if why.to_lowercase().contains("no such image")),
+        "{error:?}"
+    );
     Ok(())
 }
 
@@ -84,6 +87,10 @@ async fn removed_network_is_created_again_and_the_slot_is_listed() -> Result {
     let made: Vec<&str> =
         ["create", &name, &net].into_iter().chain(labels.iter().map(String::as_str)).collect();
     said(&[&made[..], &[IMAGE, "true"]].concat())?;
+    // Podman keeps a network while a container refers to it.
+    if is_podman()? {
+        said(&["rm", name.trim_start_matches("--name=")])?;
+    }
     said(&["network", "rm", &network])?;
     let mut tries = 0;
     let id = loop {

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::container::{Bench, IMAGE, Result, lease};
+use crate::container::{Bench, IMAGE, Result, assert_confined, is_podman, lease, networks};
 
 impl Bench {
     /// Everything that the init wrote: the text of the log, and all other frames.
@@ -100,16 +100,13 @@ async fn containers_have_safe_defaults_and_no_access_to_the_engine() -> Result {
     let seen = bench.inspect(&id.0)?;
     let host = &seen["HostConfig"];
     let expected = serde_json::json!({
-        "Privileged": false, "CapDrop": ["ALL"], "SecurityOpt": ["no-new-privileges"], "PidsLimit": 64,
+        "Privileged": false, "SecurityOpt": ["no-new-privileges"], "PidsLimit": 64,
         "Memory": 64 << 20, "MemorySwap": 64 << 20, "NanoCpus": 500_000_000, "IpcMode": "private", "Init": true,
         "PidMode": "", "UTSMode": "", "UsernsMode": "",
     });
-    for (name, value) in expected.as_object().ok_or("not a map")? {
-        assert_eq!(&host[name], value, "{name}");
-    }
-    assert_eq!(host["LogConfig"]["Type"], "local");
-    assert_eq!(host["NetworkMode"], format!("troupe-{}-slot-0", bench.node));
-    assert_eq!(host["CapAdd"].as_array().map(Vec::len), Some(5));
+    assert_confined(host, &expected)?;
+    assert_eq!(host["LogConfig"]["Type"], if is_podman()? { "json-file" } else { "local" });
+    assert_eq!(networks(&seen), [format!("troupe-{}-slot-0", bench.node)]);
     assert!(host["Devices"].as_array().is_none_or(Vec::is_empty));
     let binds: Vec<_> =
         host["Binds"].as_array().ok_or("no binds")?.iter().filter_map(|b| b.as_str()).collect();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use containers::{Beside, DockerOptions, Error, Executor};
 use domain::Resources;
 
-use crate::container::{Bench, IMAGE, Result, said};
+use crate::container::{Bench, IMAGE, Result, is_podman, said};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const MOST: Resources = Resources { cpu_millis: 500, memory_mib: 3072 };
@@ -42,7 +42,7 @@ async fn same_content_is_built_once() -> Result {
     let name = first.0?;
     assert_eq!(second.0?, name);
     let (builder, waiter) = if first.1.is_empty() { (second.1, first.1) } else { (first.1, second.1) };
-    assert!(builder.contains("Step 1/") && builder.contains("in a step\n"), "{builder}");
+    assert!(builder.to_lowercase().contains("step 1/") && builder.contains("in a step\n"), "{builder}");
     assert_eq!(waiter, "", "it was built a second time");
     assert_eq!(said(&["run", "--rm", "--network=none", &name, "cat", "/twice"])?, "hello\nhello");
     let label = r#"{{index .Config.Labels "troupe.node"}}"#;
@@ -58,13 +58,14 @@ async fn failed_build_is_refused_with_the_engine_message() -> Result {
     let bad = bench.action("bad", "RUN echo what went wrong; exit 3")?;
     let (failed, heard) = bench.build(&bad, "Dockerfile").await;
     let refused = |failed: &std::result::Result<String, Error>, words: &str| matches!(failed, Err(Error::Refused { why, .. }) if why.contains(words));
-    assert!(refused(&failed, "returned a non-zero code: 3"), "{failed:?}");
+    let words = if is_podman()? { "exit status 3" } else { "returned a non-zero code: 3" };
+    assert!(refused(&failed, words), "{failed:?}");
     assert!(heard.contains("what went wrong\n"), "{heard}");
     let (failed, _) = bench.build(&bad, "absent/Dockerfile").await;
     assert!(refused(&failed, "absent/Dockerfile"), "{failed:?}");
     fs::write(bad.join("other"), "NONSENSE\n")?;
     let (failed, _) = bench.build(&bad, "other").await;
-    assert!(refused(&failed, "NONSENSE"), "{failed:?}");
+    assert!(refused(&failed, if is_podman()? { "requires a FROM" } else { "NONSENSE" }), "{failed:?}");
     Ok(())
 }
 

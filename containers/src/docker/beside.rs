@@ -27,7 +27,7 @@ use super::{DockerExecutor, Engine, NODE, body, ignore_missing, own_engine};
 /// Label of a volume: the repository that owns it.
 const REPO: &str = "troupe.repo";
 /// Maximum characters shown of a failed health check's output.
-const WORDS: usize = 1000;
+pub(super) const WORDS: usize = 1000;
 
 impl Engine {
     pub(super) async fn make_volumes(&self, extras: &Extras) -> Result<(), Error> {

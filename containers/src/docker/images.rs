@@ -178,10 +178,9 @@ impl Images {
         let mut others = Vec::from_iter(self.registries.mirrored(image).filter(|_| image.contains('@')));
         let mut own = image.to_owned();
         let (host, path) = split(image);
-        if !image.starts_with("sha256:")
-            && !image.starts_with(&format!("{host}/"))
-            && self.is_podman().await?
-        {
+        let is_id =
+            image.starts_with("sha256:") || image.len() >= 12 && image.bytes().all(|b| b.is_ascii_hexdigit());
+        if !is_id && !image.starts_with(&format!("{host}/")) && self.is_podman().await? {
             own = format!("{host}/{path}");
             others.extend([own.clone(), format!("localhost/{image}")]);
         }

@@ -104,9 +104,25 @@ impl Engine {
 
     /// Runs a command in a container, and waits until it has ended.
     pub(super) async fn within(&self, id: &ContainerId, command: &[&str]) -> Result<(), Error> {
+        match self.exec(id, command).await? {
+            (Some(0), _) => Ok(()),
+            (code, said) => {
+                let why = format!("{command:?} ended with {code:?}: {said}");
+                Err(Error::Machine { action: "run a command in the container", why })
+            }
+        }
+    }
+
+    /// Returns the exit code and the output of a command in a container.
+    pub(super) async fn exec(
+        &self,
+        id: &ContainerId,
+        command: &[&str],
+    ) -> Result<(Option<i64>, String), Error> {
         let failed = |e: bollard::errors::Error| request_error("run a command in the container", &e);
         let options = CreateExecOptions {
             cmd: Some(command.to_vec()),
+            attach_stdout: Some(true),
             attach_stderr: Some(true),
             ..Default::default()
         };
@@ -119,14 +135,8 @@ impl Engine {
                 said.extend_from_slice(&part.map_err(failed)?.into_bytes());
             }
         }
-        match self.docker.inspect_exec(&made.id).await.map_err(failed)?.exit_code {
-            Some(0) => Ok(()),
-            code => {
-                let why =
-                    format!("{command:?} ended with {code:?}: {}", String::from_utf8_lossy(&said).trim());
-                Err(Error::Machine { action: "run a command in the container", why })
-            }
-        }
+        let code = self.docker.inspect_exec(&made.id).await.map_err(failed)?.exit_code;
+        Ok((code, String::from_utf8_lossy(&said).trim().to_owned()))
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bollard::models::{ContainerCreateBody, HealthConfig};
 
 use super::Engine;
+use super::beside::WORDS;
 use super::blame::{request_error, status};
 use crate::beside::Standing;
 use crate::{ContainerId, Error};
@@ -74,11 +75,11 @@ impl Engine {
             since.elapsed() >= patience.saturating_add(time(check.start_period).unwrap_or_default());
         let container = ContainerId(id.to_owned());
         let checked =
-            tokio::time::timeout(time(check.timeout).unwrap_or(TIMEOUT), self.within(&container, &command));
+            tokio::time::timeout(time(check.timeout).unwrap_or(TIMEOUT), self.exec(&container, &command));
         let standing = match checked.await {
-            Ok(Ok(())) => Standing::Well,
+            Ok(Ok((Some(0), _))) => Standing::Well,
             _ if !is_last => return Ok(Standing::Starting),
-            Ok(Err(Error::Machine { why, .. })) => Standing::Unwell(why),
+            Ok(Ok((_, said))) => Standing::Unwell(said.chars().take(WORDS).collect()),
             Ok(Err(error)) => return Err(error),
             Err(_) => Standing::Unwell("its health check timed out".to_owned()),
         };

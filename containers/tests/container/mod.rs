@@ -124,3 +124,31 @@ pub fn lease() -> Lease {
     let until = Instant::now() + Duration::from_secs(3600);
     Lease { until: watch::channel(Some(until)).1, kill: CancellationToken::new() }
 }
+
+pub fn is_podman() -> Result<bool> {
+    Ok(said(&["version", "--format", "{{range .Server.Components}}{{.Name}} {{end}}"])?.contains("Podman"))
+}
+
+/// Asserts that a container's `HostConfig` has these values and drops all capabilities.
+pub fn assert_confined(host: &serde_json::Value, expected: &serde_json::Value) -> Result {
+    for (name, value) in expected.as_object().ok_or("not a map")? {
+        let shown = match name.as_str() {
+            // Podman spells out what Docker leaves empty.
+            "PidMode" | "UTSMode" if host[name] == "private" => &"".into(),
+            _ => &host[name],
+        };
+        assert_eq!(shown, value, "{name}");
+    }
+    // Podman shows the difference to its own defaults.
+    let dropped: &[&str] = match is_podman()? {
+        true => &["FSETID", "KILL", "NET_BIND_SERVICE", "SETFCAP", "SETPCAP", "SYS_CHROOT"],
+        false => &["ALL"],
+    };
+    assert_eq!(host["CapDrop"], serde_json::json!(dropped));
+    Ok(())
+}
+
+/// The names of the networks of an inspected container.
+pub fn networks(seen: &serde_json::Value) -> Vec<String> {
+    seen["NetworkSettings"]["Networks"].as_object().into_iter().flat_map(|all| all.keys().cloned()).collect()
+}
