@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the randomized tests with many seeds, where scripts/test.sh runs only a few: processes killed during
 # writes, histories of the state machine and of the scheduler, simulated clusters, and planted bugs that the
-# simulation must find. Then fuzzes the API. Prints how to reproduce a failure.
+# simulation must find. Then runs jobs, services and builds on Docker 28 and Podman, tests pull requests with
+# Gitea, and fuzzes the API. Needs root and micromamba. Prints how to reproduce a failure.
 #
 #     scripts/test-long.sh [KILLS] [SEEDS]      default 1000 and 1000
 set -euo pipefail
@@ -27,5 +28,13 @@ echo "== $seeds seeds"
 cargo run -p simulation --release -- --seeds "$seeds"
 echo "== planted bugs, each within 200 seeds"
 cargo run -p simulation --release --features planted-bugs -- --bug all --seeds 200
+for engine in docker podman; do
+    echo "== containers on $engine"
+    CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} scripts/with-engine.sh "$engine" \
+        cargo nextest run --offline --workspace --exclude domain --profile ci \
+        -E 'test(/^docker_faithful::/) or package(containers) and test(/^docker_(beside|engine|executor|images)::/)'
+done
+echo "== pull requests in Gitea"
+scripts/test-gitea.sh
 echo "== generated requests to the API"
 scripts/fuzz-api.sh
