@@ -156,7 +156,8 @@ async fn its_node_dies(kind: Kind, number: u64) {
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     // The permit follows the lease while the node runs.
-    let until = Instant::now() + Duration::from_secs(2);
+    let sent = Instant::now();
+    let until = sent + Duration::from_secs(2);
     rig.lease.send_replace(Some(until));
     let permit = async {
         let long = Instant::now() + Duration::from_secs(600);
@@ -165,12 +166,14 @@ async fn its_node_dies(kind: Kind, number: u64) {
         }
     };
     tokio::time::timeout(PATIENCE, permit).await.unwrap();
+    // A permit is rounded to milliseconds. It also loses the time between the readings of two clocks, which a busy
+    // machine may put anywhere in the time that it took to write it.
+    let shortened = sent.elapsed() + Duration::from_millis(2);
     drop(running);
     let id = rig.containers().await[0].0.clone();
     let exit = tokio::time::timeout(PATIENCE, rig.executor.wait(&id)).await.unwrap().unwrap();
     assert_eq!(exit.code, i64::from(init::permit::RAN_OUT), "{exit:?}");
-    // A permit is rounded to milliseconds.
-    assert!(Instant::now() + Duration::from_millis(2) >= until, "it ended before its lease");
+    assert!(Instant::now() + shortened >= until, "it ended before its lease");
     rig.lease.send_replace(Some(Instant::now() + Duration::from_secs(600)));
     rig.restart();
     let finished = rig.begin(true).end().await;
