@@ -16,6 +16,8 @@ const READY: &str = "API listen on";
 /// Lines and characters shown of the output of an engine that does not start.
 const LINES: u32 = 3;
 const WORDS: usize = 1000;
+/// Bytes kept of a command's output. A health check is a user's command, and may print without end.
+const MAX_OUTPUT: usize = 16 * 1024;
 
 /// Starts the engine with the arguments of the script. The engine must create control groups, but containers see
 /// theirs read-only. In version 2, a group can limit the groups below it only if it has no processes itself.
@@ -132,7 +134,8 @@ impl Engine {
             self.docker.start_exec(&made.id, None).await.map_err(failed)?
         {
             while let Some(part) = output.next().await {
-                said.extend_from_slice(&part.map_err(failed)?.into_bytes());
+                let part = part.map_err(failed)?.into_bytes();
+                said.extend(part.iter().take(MAX_OUTPUT - said.len()));
             }
         }
         let code = self.docker.inspect_exec(&made.id).await.map_err(failed)?.exit_code;
