@@ -77,10 +77,8 @@ impl Wanted {
                 _ if value.is_empty() => {}
                 "path" => wanted.path = value.to_owned(),
                 "ref" => wanted.git_ref = value.to_owned(),
-                "fetch-depth" => match value.parse() {
-                    Ok(depth) => wanted.depth = depth,
-                    Err(_) => return refused("expected a whole number, 0 for all commits"),
-                },
+                // The published action fetches all commits for a negative number or a word.
+                "fetch-depth" => wanted.depth = value.parse::<f64>().unwrap_or_default() as u32,
                 "repository" if own.iter().any(|own| value.eq_ignore_ascii_case(own)) => {}
                 "repository"
                     if Remote::parse(&format!("{value}@x")).is_some_and(|of| of.repository == value) =>
@@ -93,7 +91,7 @@ impl Wanted {
                 "ssh-user" => wanted.credentials.user = value.to_owned(),
                 "ssh-known-hosts" => wanted.credentials.known_hosts = value.to_owned(),
                 "persist-credentials" => wanted.persist = flag(name, value)?,
-                "clean" => wanted.clean = flag(name, value)?,
+                "clean" => wanted.clean = value.eq_ignore_ascii_case("true"),
                 "fetch-tags" => wanted.tags = flag(name, value)?,
                 "submodules" => {
                     wanted.submodules = match value.to_ascii_lowercase().as_str() {
@@ -220,7 +218,9 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
             return Err(format!("ref: {commit} is on no branch and no tag, and this run is for a fork"));
         }
     }
-    let outputs = [("ref", &git_ref), ("commit", &commit)];
+    // The published action gives the ref as the step spells it.
+    let spelled = if merge.is_some() || source.git_ref.is_empty() { &git_ref } else { &source.git_ref };
+    let outputs = [("ref", spelled), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
     // Images that the job's own engine builds may get a copy of the workspace, but never the mirror's objects.
     let shares_objects = !is_stranger && ctx.engine.is_none();
@@ -345,6 +345,15 @@ mod tests {
     }
 
     #[test]
+    fn odd_depths_and_flags_mean_what_they_mean_to_the_published_action() -> Result<(), String> {
+        for (text, depth) in [("-1", 0), ("all", 0), ("2.5", 2)] {
+            assert_eq!(wanted(&[("fetch-depth", text)])?.depth, depth, "{text}");
+        }
+        assert!(!wanted(&[("clean", "yes")])?.clean);
+        Ok(())
+    }
+
+    #[test]
     fn inputs_are_known_or_refused_by_name() -> Result<(), String> {
         let all = [
             ("path", "sub"),
@@ -374,8 +383,7 @@ mod tests {
         assert!(["..", "/wide", "a/../../b"].iter().all(|path| below("/w", path).is_err()));
         for (bad, name) in [
             (("repository", "other/../app"), "repository"),
-            (("fetch-depth", "-1"), "fetch-depth"),
-            (("clean", "maybe"), "clean"),
+            (("lfs", "maybe"), "lfs"),
             (("submodules", "deep"), "submodules"),
             (("sparse-checkout", "src\n--stdin"), "sparse-checkout"),
         ] {
