@@ -195,10 +195,18 @@ async fn sccache_hits_in_a_second_job() {
     let help = Command::new("sccache").arg("--help").output().map(|out| out.stdout).unwrap_or_default();
     let has_webdav = String::from_utf8_lossy(&help).replace(' ', "").contains("WebDAV:true");
     assert!(has_webdav, "this test needs an sccache with WebDAV, which scripts/test.sh installs");
-    let compile = "export SCCACHE_WEBDAV_ENDPOINT=$TROUPE_BUILD_CACHE_URL SCCACHE_SERVER_UDS='\\x00'troupe-$GITHUB_RUN_ID-$GITHUB_JOB
-        trap 'sccache --stop-server' EXIT
-        sccache cc -c a.c";
-    let [first, second] = Box::pin(compile_twice(compile)).await;
-    assert!(first.contains("Cache misses 1") && first.contains("Cache write errors 0"), "{first}");
-    assert!(second.contains("Cache hits 1"), "{second}");
+    // With the second, it uses version 2 of the cache service, as after `sccache-action` on GitHub.
+    for settings in [
+        "SCCACHE_WEBDAV_ENDPOINT=$TROUPE_BUILD_CACHE_URL",
+        "SCCACHE_GHA_ENABLED=true ACTIONS_CACHE_SERVICE_V2=on GITHUB_SERVER_URL=http://troupe.localhost",
+    ] {
+        let compile = format!(
+            "export {settings} SCCACHE_SERVER_UDS='\\x00'troupe-$CI_RUN_ID-$GITHUB_JOB
+            trap 'sccache --stop-server' EXIT
+            sccache cc -c a.c"
+        );
+        let [first, second] = Box::pin(compile_twice(&compile)).await;
+        assert!(first.contains("Cache misses 1") && first.contains("Cache write errors 0"), "{first}");
+        assert!(second.contains("Cache hits 1"), "{second}");
+    }
 }

@@ -38,7 +38,7 @@ impl Access {
     pub fn variables(&self, attempt: AttemptId, event: &Event) -> Vec<(String, String)> {
         let url = format!("http://{}/", self.address);
         let variables = [
-            ("TROUPE_BUILD_CACHE_URL", format!("{url}build/{}", self.secret)),
+            ("TROUPE_BUILD_CACHE_URL", self.build_cache_url()),
             ("ACTIONS_CACHE_URL", url.clone()),
             ("ACTIONS_RESULTS_URL", url),
             ("ACTIONS_RUNTIME_TOKEN", self.token(attempt, event)),
@@ -61,6 +61,10 @@ impl Access {
         });
         let [header, claims] = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
         format!("{header}.{claims}.{}", self.secret)
+    }
+
+    pub(crate) fn build_cache_url(&self) -> String {
+        format!("http://{}/build/{}", self.address, self.secret)
     }
 
     pub(crate) fn signed_url(&self, path: &str) -> String {

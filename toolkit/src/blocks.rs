@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::sync::Arc;
 
-use http::StatusCode;
+use http::{HeaderName, StatusCode};
 use sha2::{Digest, Sha256};
 use storage::blobs::blocking;
 use tempfile::NamedTempFile;
@@ -33,10 +33,10 @@ pub(crate) async fn put(
     request: &mut Request,
 ) -> Result<Response, Error> {
     match request.query("comp").as_deref() {
-        None => upload.add(WHOLE.to_owned(), request.file(job, limit).await?, limit).await?,
+        None => Arc::clone(&upload).add(WHOLE.to_owned(), request.file(job, limit).await?, limit).await?,
         Some("block") => {
             let name = block_name(&request.required("blockid")?);
-            upload.add(name, request.file(job, limit).await?, limit).await?;
+            Arc::clone(&upload).add(name, request.file(job, limit).await?, limit).await?;
         }
         Some("blocklist") => {
             let _turn = upload.turn().await.ok_or_else(|| Error::NotFound("the upload".to_owned()))?;
@@ -46,7 +46,9 @@ pub(crate) async fn put(
         }
         Some(_) => return Err(Error::NoRoute),
     }
-    Ok(response::empty(StatusCode::CREATED))
+    // BuildKit's client crashes without this header.
+    let name = HeaderName::from_static("x-ms-request-id");
+    Ok(response::with_header(response::empty(StatusCode::CREATED), name, &upload.id.to_string()))
 }
 
 /// The ids in a block list. They are base64, which XML need not escape.

@@ -24,13 +24,13 @@ pub(crate) fn empty(status: StatusCode) -> Response {
     response
 }
 
-pub(crate) fn text(status: StatusCode, content_type: &str, text: String) -> Response {
-    let body = Full::from(text).map_err(|never| match never {}).boxed_unsync();
+pub(crate) fn whole(status: StatusCode, content_type: &str, body: impl Into<Bytes>) -> Response {
+    let body = Full::new(body.into()).map_err(|never| match never {}).boxed_unsync();
     with_header(empty(status).map(|_| body), CONTENT_TYPE, content_type)
 }
 
 pub(crate) fn json(value: &serde_json::Value) -> Response {
-    text(StatusCode::OK, "application/json", value.to_string())
+    whole(StatusCode::OK, "application/json", value.to_string())
 }
 
 pub(crate) fn stream(content_type: &str, bytes: ByteStream) -> Response {
@@ -56,7 +56,9 @@ where
     if request.0.method() == Method::HEAD {
         return Ok(with_header(empty(StatusCode::OK), CONTENT_LENGTH, &size.to_string()));
     }
-    let part = request.header(RANGE).and_then(|header| range(header, size));
+    // Azure's clients have a header of their own.
+    let header = request.header(HeaderName::from_static("x-ms-range")).or_else(|| request.header(RANGE));
+    let part = header.and_then(|header| range(header, size));
     if part.as_ref().is_some_and(Range::is_empty) {
         return Ok(with_header(
             empty(StatusCode::RANGE_NOT_SATISFIABLE),

@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
-use crate::build::{self, BuildCache};
+use crate::build::{self, BuildCache, protobuf};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
@@ -134,9 +134,10 @@ impl Services {
             ("POST", ["twirp", artifacts::SERVICE, call]) => {
                 artifacts::call(job, uploads, call, request).await
             }
-            ("POST", ["twirp", caches::v2::SERVICE, call]) => {
-                caches::v2::call(job, uploads, call, request).await
-            }
+            ("POST", ["twirp", caches::v2::SERVICE, call]) => match request.header(CONTENT_TYPE) {
+                Some(protobuf::CONTENT_TYPE) => protobuf::call(job, build, call, request).await,
+                _ => caches::v2::call(job, uploads, call, request).await,
+            },
             // Azure's client needs three parts: account, container and blob.
             ("PUT", ["signed", "uploads", id]) => {
                 let upload = uploads.get(id)?;

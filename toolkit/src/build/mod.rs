@@ -3,6 +3,7 @@
 
 mod cache;
 mod catalog;
+pub(crate) mod protobuf;
 mod segment;
 
 use std::sync::Arc;
@@ -30,6 +31,10 @@ pub(crate) async fn serve(
             response::download(request, hit.object.size, |range| cache.read(&hit, range))
                 .await
                 .unwrap_or_else(|_| miss())
+        }
+        // A block would be taken for the whole object.
+        "PUT" if request.query("comp").is_some() => {
+            return Err(Error::Invalid("upload an object of the build cache in one request".to_owned()));
         }
         "PUT" => {
             cache.put(key, request).await?;
@@ -63,5 +68,5 @@ fn properties(request: &Request, properties: &str) -> Response {
          <D:prop>{properties}<D:getlastmodified>Thu, 01 Jan 1970 00:00:00 GMT</D:getlastmodified></D:prop>\
          <D:status>HTTP/1.1 200 OK</D:status></D:propstat></D:response></D:multistatus>"
     );
-    response::text(StatusCode::MULTI_STATUS, "application/xml", xml)
+    response::whole(StatusCode::MULTI_STATUS, "application/xml", xml)
 }
