@@ -136,8 +136,6 @@ struct Engine {
     guarded: Mutex<Option<guard::LastTry>>,
     /// Whether an image, by its id, has a path.
     paths: Mutex<HashMap<(String, String), bool>>,
-    /// Since when the health of each container is checked by this node itself.
-    starting: Mutex<HashMap<String, std::time::Instant>>,
 }
 
 impl Engine {
@@ -167,7 +165,6 @@ impl Engine {
             engine_capabilities: engine_capabilities.clone(),
             guarded: Mutex::default(),
             paths: Mutex::default(),
-            starting: Mutex::default(),
         })
     }
 

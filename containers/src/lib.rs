@@ -168,7 +168,7 @@ pub enum Error {
     #[error("container {0} no longer exists")]
     Gone(String),
     /// The job asks for something that Troupe does not allow, or cannot read.
-    #[error("Troupe refuses to {action}: {why}")]
+    #[error("cannot {action} in Troupe: {why}")]
     NotAllowed { action: &'static str, why: String },
     /// The engine refused something that the job or its image asks for.
     #[error("Docker refused to {action}: {why}")]

@@ -12,7 +12,7 @@ use containers::eviction::{Budget, Eviction, Kind, Reason};
 use containers::{Beside, DockerExecutor, DockerOptions, Error, Executor, Part, init_binary};
 use domain::{RepoId, Resources};
 
-use crate::container::{Bench, IMAGE, Result, docker, said};
+use crate::container::{Bench, IMAGE, Result, docker, is_podman, said};
 
 /// The size of each image and volume of these tests.
 const SIZE: u64 = 1 << 20;
@@ -39,13 +39,21 @@ impl Bench {
         self.executor
             .evict(needed, &|one| removed.lock().into_iter().for_each(|mut all| all.push(one.clone())))
             .await?;
-        Ok(removed.into_inner()?)
+        // Some engines count a few KiB for an image's metadata.
+        let rounded = |one: Eviction| Eviction { bytes: one.bytes - one.bytes % SIZE, ..one };
+        Ok(removed.into_inner()?.into_iter().map(rounded).collect())
     }
 
     /// Starts a registry and returns its address.
     pub fn registry(&self) -> Result<String> {
+        self.registry_with(&[])
+    }
+
+    /// `options` are for `docker run`.
+    pub fn registry_with(&self, options: &[&str]) -> Result<String> {
         let label = format!("--label=troupe.node={}", self.node);
-        let id = said(&["run", "--detach", &label, "--publish=127.0.0.1::5000", "troupe/registry:local"])?;
+        let run = ["run", "--detach", &label, "--publish=127.0.0.1::5000"];
+        let id = said(&[&run, options, &["troupe/registry:local"]].concat())?;
         let address = said(&["port", &id, "5000"])?;
         let answers = || -> std::io::Result<bool> {
             let mut connection = TcpStream::connect(&address)?;
@@ -201,7 +209,10 @@ async fn built_image_goes_with_its_stages_but_without_its_base() -> Result {
     let name = bench.executor.build_image(&action, "Dockerfile", Resources::default(), &|_| {}).await?;
     let container = said(&["create", &name, "true"])?;
     let stages = names(bench.evict(&[]).await?);
-    assert!(matches!(&stages[..], [stage] if stage.starts_with("sha256:") && !is_here(stage)?), "{stages:?}");
+    assert_eq!(stages.len(), usize::from(!is_podman()?), "builds on Podman leave no stages: {stages:?}");
+    for stage in stages {
+        assert!(stage.starts_with("sha256:") && !is_here(&stage)?, "{stage}");
+    }
     said(&["rm", &container])?;
     assert_eq!(names(bench.evict(&[]).await?), std::slice::from_ref(&name));
     assert!(!is_here(&name)? && is_here(IMAGE)?);
@@ -219,9 +230,12 @@ async fn steps_of_a_build_go_and_a_base_that_has_lost_its_tag_stays() -> Result 
     let action = bench.action("action", "")?;
     fs::write(action.join("Dockerfile"), format!("FROM {tag}\nENV A=1\nENV B=2\n"))?;
     let name = bench.executor.build_image(&action, "Dockerfile", Resources::default(), &|_| {}).await?;
-    let history = said(&["history", "--quiet", "--no-trunc", &name])?;
+    let history = match is_podman()? {
+        true => bench.executor.image_id(&name).await?,
+        false => said(&["history", "--quiet", "--no-trunc", &name])?,
+    };
     let steps: Vec<_> = history.lines().take_while(|id| *id != base).collect();
-    assert!(steps.len() > 2, "{history}");
+    assert!(steps.len() > 2 || is_podman()?, "{history}");
     said(&["tag", IMAGE, &tag])?;
     // The last step is an item of its own, and waits for the image that is built on it.
     let removed = [names(bench.evict(&[]).await?), names(bench.evict(&[]).await?)].concat();
@@ -239,9 +253,9 @@ async fn image_that_somebody_else_pulls_by_digest_stays() -> Result {
     let registry = bench.registry()?;
     let (ours, theirs) = (bench.push(&registry, "ours")?, format!("{registry}/theirs"));
     said(&["tag", &ours, &theirs])?;
-    said(&["push", &theirs])?;
-    let digests = said(&["inspect", "--format={{range .RepoDigests}}{{println .}}{{end}}", &ours])?;
-    let digest = digests.lines().find(|name| name.starts_with(&theirs)).ok_or("no digest")?;
+    let pushed = said(&["push", &theirs])?;
+    let digest = pushed.split_whitespace().skip_while(|word| *word != "digest:").nth(1).ok_or("no digest")?;
+    let digest = &format!("{theirs}@{digest}");
     said(&["rmi", &ours, &theirs])?;
     bench.restart(LOW_DISK)?;
     bench.executor.ensure_image(&ours).await?;

@@ -55,3 +55,38 @@ async fn image_comes_from_the_mirror_under_its_own_name() -> Result {
     assert!(error.to_string().contains("its mirror failed, too"), "{error}");
     Ok(())
 }
+
+#[tokio::test]
+async fn registry_gets_the_password_that_its_file_has_now() -> Result {
+    let mut bench = Bench::new(92, always())?;
+    let volume = format!("troupe-test-{}", bench.node);
+    said(&["volume", "create", &format!("--label=troupe.node={}", bench.node), &volume])?;
+    let store = format!("--volume={volume}:/var/lib/registry");
+    let open = bench.registry_with(&[&store])?;
+    bench.publish(&open, "private")?;
+    // The user `me` with the password `right???`, which has a `/` in base64.
+    let users = bench.dir.path().join("users");
+    std::fs::write(&users, "me:$2b$04$9FXMo2TEtL3QvuovSzvtp.epam.gfVE/6u4kFOviy2WQL/WKe1omm\n")?;
+    let host = bench.registry_with(&[
+        &store,
+        &format!("--volume={}:/users", users.display()),
+        "--env=REGISTRY_AUTH=htpasswd",
+        "--env=REGISTRY_AUTH_HTPASSWD_REALM=test",
+        "--env=REGISTRY_AUTH_HTPASSWD_PATH=/users",
+    ])?;
+    let (name, password_file) = (format!("{host}/private:1"), bench.dir.path().join("password"));
+    let registry =
+        Registry { user: "me".to_owned(), password_file: password_file.clone(), ..Registry::default() };
+    let options = DockerOptions { registries: [(host, registry)].into(), ..always() };
+    bench.executor =
+        DockerExecutor::connect_with(bench.node, init_binary::install(bench.dir.path())?, options)?;
+    bench.images.push(name.clone());
+    let error = bench.executor.ensure_image(&name).await.err().ok_or("it needs no file")?;
+    assert!(error.to_string().contains("read the password of a registry"), "{error}");
+    std::fs::write(&password_file, "wrong\n")?;
+    let error = bench.executor.ensure_image(&name).await.err().ok_or("it takes any password")?;
+    assert!(matches!(error, containers::Error::ImageMissing { .. }), "{error}");
+    // As an editor on Windows saves it.
+    std::fs::write(&password_file, "\u{feff}right???\r\n")?;
+    Ok(bench.executor.ensure_image(&name).await?)
+}

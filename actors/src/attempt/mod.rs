@@ -262,11 +262,17 @@ impl Parts {
         fence: Fence,
         which: impl Fn(&Part) -> bool,
     ) -> Result<(), containers::Error> {
-        let all = self.executor.list().await?;
+        let mut all = self.executor.list().await?;
+        // The job's container shares the network of its engine. Podman removes the engine only after it.
+        all.sort_by_key(|found| found.part == Part::Engine);
         let same = |found: &Found| found.attempt == attempt && found.fence == fence && which(&found.part);
         for found in all.into_iter().filter(same) {
             if found.part == Part::Engine && found.state == FoundState::Running {
                 self.give_back(&found.id).await;
+            }
+            if found.part == Part::Engine && !which(&Part::Job) {
+                self.executor.stop(&found.id, Duration::ZERO).await?;
+                continue;
             }
             match self.executor.remove(&found.id).await {
                 Err(error) if found.state == FoundState::Running => return Err(error),

@@ -343,7 +343,7 @@ async fn unwell(beside: &dyn Beside, id: &ContainerId, outcome: Outcome, why: St
 }
 
 impl Parts {
-    /// Removes all containers of an attempt except the job's own. Retries until the executor answers.
+    /// Ends all containers of an attempt except the job's own. Retries until the executor answers.
     pub(super) async fn end_beside(&self, attempt: AttemptId, fence: Fence) {
         while let Err(error) = self.try_to_end(attempt, fence, |part| *part != Part::Job).await {
             tracing::warn!(%attempt, %error, "cannot remove the services of an attempt yet; its slot stays taken");

@@ -19,15 +19,13 @@ use super::super::beside::{Beside, BesideSpec, Bytestream, Called, MadeWith, Sta
 use super::super::eviction::{Eviction, Kind, Usage};
 use super::super::{ContainerId, Error, Exit, Extras, Part};
 use super::answers::mended;
-use super::blame::{request_error, start_error, status, words};
+use super::blame::{excerpt, request_error, start_error, status, words};
 use super::images::is_hollow;
 use super::networks::network_of;
 use super::{DockerExecutor, Engine, NODE, body, ignore_missing, own_engine};
 
 /// Label of a volume: the repository that owns it.
 const REPO: &str = "troupe.repo";
-/// Maximum characters shown of a failed health check's output.
-pub(super) const WORDS: usize = 1000;
 
 impl Engine {
     pub(super) async fn make_volumes(&self, extras: &Extras) -> Result<(), Error> {
@@ -142,14 +140,13 @@ impl Engine {
         let health = state.health.unwrap_or_default();
         Ok(match health.status {
             Some(HealthStatusEnum::STARTING) if self.images.is_podman().await? => {
-                return self
-                    .check_health(id, seen.config.and_then(|config| config.healthcheck).unwrap_or_default())
-                    .await;
+                let check = seen.config.and_then(|config| config.healthcheck).unwrap_or_default();
+                self.check_health(id, &state.started_at.unwrap_or_default(), check).await?
             }
             Some(HealthStatusEnum::STARTING) => Standing::Starting,
             Some(HealthStatusEnum::UNHEALTHY) => {
                 let last = health.log.unwrap_or_default().pop().and_then(|check| check.output);
-                Standing::Unwell(last.unwrap_or_default().trim().chars().take(WORDS).collect())
+                Standing::Unwell(excerpt(&last.unwrap_or_default()))
             }
             // There is no health check, or it passes.
             _ => Standing::Well,

@@ -56,8 +56,9 @@ const DEVICE: [&str; 5] = [
 const STOPPING: [&str; 3] = ["context canceled", "unexpected EOF", "transport is closing"];
 
 /// Temporary errors of a registry: a rate limit, a timeout, an internal error.
-const PASSING: [&str; 10] = [
+const PASSING: [&str; 11] = [
     "toomanyrequests",
+    "too many requests",
     "429 Too Many Requests",
     "unexpected HTTP status: 5",
     "unexpected status code 5",
@@ -99,6 +100,11 @@ pub(super) fn words(error: &Bollard) -> String {
         Bollard::DockerStreamError { error } => error.clone(),
         other => other.to_string(),
     }
+}
+
+/// As much of a container's output as fits into a message.
+pub(super) fn excerpt(output: &str) -> String {
+    output.trim().chars().take(1000).collect()
 }
 
 fn any(known: &[&str], words: &str) -> bool {

@@ -204,7 +204,8 @@ fn limited(docker: &Docker, resources: Resources, network: &str) -> Docker {
     // Podman ignores `networkmode`, and would run the steps in this machine's own network. Docker ignores this.
     let namespaces = format!(r#"[{{"Name":"network","Host":false,"Path":"{network}"}}]"#);
     let escaped: String = namespaces.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let limits = format!("&nsoptions={escaped}{}", limits(resources));
+    // Podman does not say which images the steps leave, so it is told to leave none. Docker ignores `layers`.
+    let limits = format!("&nsoptions={escaped}&layers=false{}", limits(resources));
     docker.clone().with_request_modifier(move |mut request| {
         // An address with options stays valid with more of them.
         if let Ok(address) = format!("{}{limits}", request.uri()).parse() {

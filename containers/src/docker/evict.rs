@@ -173,6 +173,10 @@ impl Engine {
     /// The images that the steps of a build left, last first, back to its base or an earlier stage. The engine's own
     /// pruning would also take a base that has lost its tag.
     async fn steps_of(&self, id: &str) -> Result<Vec<String>, Error> {
+        // Podman's builds leave none, and its histories name unrelated images that have the same files.
+        if self.images.is_podman().await? {
+            return Ok(Vec::new());
+        }
         let history = mended(self.docker.image_history(id).await)
             .map_err(|e| request_error("list the steps of an image", &e))?;
         let bases = self.ledger.bases(id);

@@ -17,7 +17,7 @@ use futures::TryStreamExt;
 use sha2::{Digest, Sha256};
 
 use super::super::reachable::Reachable;
-use super::blame::start_error;
+use super::blame::{excerpt, start_error};
 use super::{Engine, Error};
 use addresses::{METADATA_V4, METADATA_V6};
 
@@ -27,9 +27,8 @@ const LINK_LOCAL_V4: &str = "169.254.0.0/16";
 const LINK_LOCAL_V6: &str = "fe80::/10";
 /// Where the container sees the host's files.
 const MACHINE: &str = "/machine";
-/// Maximum lines and characters shown of the container's output when it fails.
+/// Maximum lines shown of the container's output when it fails.
 const LINES: u32 = 100;
-const WORDS: usize = 1000;
 
 /// Name and tag of the image without files.
 const EMPTY: (&str, &str) = ("troupe-empty", "1");
@@ -208,8 +207,7 @@ impl Engine {
             return Ok(());
         }
         let said = self.end_of_output(name, LINES).await?;
-        let said = String::from_utf8_lossy(&said);
-        let why = format!("code {}: {}", exit.code, said.trim().chars().take(WORDS).collect::<String>());
+        let why = format!("code {}: {}", exit.code, excerpt(&String::from_utf8_lossy(&said)));
         Err(Error::Refused { action: "set firewall rules", why })
     }
 

@@ -20,7 +20,7 @@ use super::blame;
 use super::build;
 use super::ledger::Ledger;
 use super::private::Private;
-use super::registries::{Registries, split};
+use super::registries::{Registries, split, with_readable_logins};
 use crate::eviction::Kind;
 
 /// The least time between two pulls of an image that the node's configuration names. Most jobs would wait for them.
@@ -82,7 +82,7 @@ pub(super) fn names_of(image: &ImageInspect) -> Vec<String> {
 impl Images {
     pub(super) fn new(docker: Docker, options: &DockerOptions, ledger: Arc<Ledger>) -> Self {
         let (stall, pauses, own) = (options.pull_stall, options.pull_pauses, options.own_images.clone());
-        let patient = docker.clone().with_timeout(stall + Duration::from_secs(60));
+        let patient = with_readable_logins(docker.clone().with_timeout(stall + Duration::from_secs(60)));
         let private = Private::open(options.private_images.clone());
         let (pull_after, registries) = (options.pull_after, Registries(options.registries.clone()));
         let (fresh, accepted, turns) = (Mutex::default(), Mutex::default(), Mutex::default());

@@ -9,13 +9,12 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::super::{BesideSpec, ContainerId, Error};
 use super::Engine;
-use super::blame::request_error;
+use super::blame::{excerpt, request_error};
 
 /// An engine says this when it answers requests.
 const READY: &str = "API listen on";
-/// Lines and characters shown of the output of an engine that does not start.
+/// Lines shown of the output of an engine that does not start.
 const LINES: u32 = 3;
-const WORDS: usize = 1000;
 /// Bytes kept of a command's output. A health check is a user's command, and may print without end.
 const MAX_OUTPUT: usize = 16 * 1024;
 
@@ -88,7 +87,7 @@ impl Engine {
             return Ok(id);
         }
         let said = self.end_of_output(&id.0, LINES).await?;
-        let why = String::from_utf8_lossy(&said).trim().chars().take(WORDS).collect();
+        let why = excerpt(&String::from_utf8_lossy(&said));
         Err(Error::Machine { action: "start a Docker engine for a job", why })
     }
 }

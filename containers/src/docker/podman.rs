@@ -1,13 +1,13 @@
 //! What Podman needs to behave as Docker does.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, HealthConfig};
+use chrono::{DateTime, Utc};
 
 use super::Engine;
-use super::beside::WORDS;
-use super::blame::{request_error, status};
+use super::blame::{excerpt, request_error, status};
 use crate::beside::Standing;
 use crate::{ContainerId, Error};
 
@@ -57,7 +57,12 @@ impl super::images::Images {
 
 impl Engine {
     /// Runs the health check of a container that is starting. Podman leaves that to systemd, which may not be there.
-    pub(super) async fn check_health(&self, id: &str, check: HealthConfig) -> Result<Standing, Error> {
+    pub(super) async fn check_health(
+        &self,
+        id: &str,
+        started_at: &str,
+        check: HealthConfig,
+    ) -> Result<Standing, Error> {
         let time = |nanos: Option<i64>| {
             nanos.filter(|nanos| *nanos > 0).map(|nanos| Duration::from_nanos(nanos as u64))
         };
@@ -67,23 +72,22 @@ impl Engine {
             Some((&"CMD", words)) => words.to_vec(),
             _ => return Ok(Standing::Well),
         };
-        let since = *self.starting.lock().await.entry(id.to_owned()).or_insert_with(Instant::now);
+        let started_at: DateTime<Utc> = started_at.parse().map_err(|error| {
+            Error::Unreachable(format!("cannot read when the container started ({started_at:?}): {error}"))
+        })?;
+        let age = (Utc::now() - started_at).to_std().unwrap_or_default();
         let retries =
             check.retries.and_then(|retries| u32::try_from(retries).ok()).filter(|retries| *retries > 0);
         let patience = time(check.interval).unwrap_or(INTERVAL).saturating_mul(retries.unwrap_or(RETRIES));
-        let is_last =
-            since.elapsed() >= patience.saturating_add(time(check.start_period).unwrap_or_default());
+        let is_last = age >= patience.saturating_add(time(check.start_period).unwrap_or_default());
         let container = ContainerId(id.to_owned());
         let checked =
             tokio::time::timeout(time(check.timeout).unwrap_or(TIMEOUT), self.exec(&container, &command));
-        let standing = match checked.await {
-            Ok(Ok((Some(0), _))) => Standing::Well,
-            _ if !is_last => return Ok(Standing::Starting),
-            Ok(Ok((_, said))) => Standing::Unwell(said.chars().take(WORDS).collect()),
-            Ok(Err(error)) => return Err(error),
-            Err(_) => Standing::Unwell("its health check timed out".to_owned()),
-        };
-        self.starting.lock().await.remove(id);
-        Ok(standing)
+        match checked.await {
+            Ok(Ok((Some(0), _))) => Ok(Standing::Well),
+            _ if !is_last => Ok(Standing::Starting),
+            Ok(ended) => Ok(Standing::Unwell(excerpt(&ended?.1))),
+            Err(_) => Ok(Standing::Unwell("its health check timed out".to_owned())),
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use bollard::Docker;
 use bollard::auth::DockerCredentials;
 
 use crate::Error;
@@ -49,6 +50,20 @@ impl Registries {
             ..Default::default()
         }))
     }
+}
+
+/// The library encodes credentials in standard base64. Engines expect the alphabet for URLs, and pull without
+/// credentials that they cannot decode.
+pub(super) fn with_readable_logins(docker: Docker) -> Docker {
+    docker.with_request_modifier(|mut request| {
+        if let Some(header) = request.headers_mut().get_mut("x-registry-auth")
+            && let Ok(text) = header.to_str()
+            && let Ok(mended) = text.replace('+', "-").replace('/', "_").parse()
+        {
+            *header = mended;
+        }
+        request
+    })
 }
 
 /// The host of an image's registry, and the rest of its full name, with a tag or a digest.
