@@ -253,6 +253,34 @@ async fn restarted_node_continues_with_the_right_step() {
     assert_eq!(codes(&finished), [(Some(0), Some(Outcome::Succeeded)); 3]);
 }
 
+/// The node dies inside an action that an earlier step wrote, while a step runs in the background.
+#[tokio::test]
+async fn restarted_node_continues_a_late_action_and_a_background_step() {
+    let wait = "until [ -e stop ]; do sleep 0.02; done";
+    let scripts = [format!("echo >action.yml; touch ready; {wait}"), "echo second".to_owned()];
+    let steps = scripts.map(|script| serde_json::json!({ "shell": "sh", "run": script }));
+    let action = serde_json::json!({ "runs": { "using": "composite", "steps": steps } });
+    let late = domain::LateAction::InWorkspace { path: String::new(), with: Vec::new(), digest: None };
+    let beside = format!("echo early; {wait}; echo x=1 >>$GITHUB_OUTPUT; touch over");
+    let steps = vec![
+        StepSpec { background: true.into(), ..named("beside", &beside) },
+        run(&format!("echo '{action}' >action.yml")),
+        StepSpec { late: Some(Box::new(late)).into(), ..run("exit 1") },
+        StepSpec { action: Action::Wait { steps: vec![0], cancel: false }, ..StepSpec::default() },
+        run("echo ${{ steps.beside.outputs.x }}"),
+    ];
+    let mut rig = Rig::new(Kind::Containers, 130, &job(steps));
+    let running = rig.begin(false);
+    rig.appears("workspace/ready").await;
+    drop(running);
+    std::fs::write(rig.file("workspace/stop"), "").unwrap();
+    rig.appears("workspace/over").await;
+    rig.restart();
+    let finished = rig.begin(true).end().await;
+    let text = rig.output().await;
+    assert_eq!((finished.outcome, text.as_str()), (Outcome::Succeeded, "second\nearly\n1\n"), "{finished:?}");
+}
+
 /// Prints how long the init waits for its node between steps. Checks no limit, because machines differ.
 #[tokio::test]
 async fn time_between_steps_is_printed() {

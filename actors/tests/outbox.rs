@@ -133,11 +133,15 @@ impl World {
 
     /// Creates these runs from a push.
     fn expand(&self, repo: u128, delivery: DeliveryId, runs: Vec<NewRun>, from_fork: bool) {
+        self.expand_event(repo, delivery, runs, Event { from_fork, ..Event::of(EventKind::Push) });
+    }
+
+    fn expand_event(&self, repo: u128, delivery: DeliveryId, runs: Vec<NewRun>, event: Event) {
         self.copy.apply(Command::RegisterNode(NodeFacts {
             capacity: Capacity { slots: 0, ..facts(OTHER, "n2").capacity },
             ..facts(OTHER, "n2")
         }));
-        let event = Event { commit: "c".repeat(40), from_fork, ..Event::of(EventKind::Push) };
+        let event = Event { commit: "c".repeat(40), ..event };
         self.copy.apply(Command::AcceptDelivery {
             id: delivery,
             repo: RepoId(repo),
@@ -400,6 +404,25 @@ async fn each_job_can_have_a_status_of_its_own() {
     let wanted =
         [("troupe / ci", "failure"), ("troupe / ci / build", "failure"), ("troupe / ci / deploy", "success")];
     assert_eq!(Vec::from_iter(last), wanted);
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn merge_queue_has_the_status_name_of_pull_requests_unless_the_repository_keeps_its_own() {
+    let forge = Arc::new(FakeForge::start(TOKEN).unwrap());
+    let world = World::new(PATIENCE).await;
+    world.copy.until("a registered node", |state| state.nodes.contains(&ME)).await;
+    world.copy.apply(domain::RaiseRelease { to: domain::Release::THIRD }.into());
+    for (id, shares_status_names, name) in [(1, true, "pull_request"), (2, false, "merge_group")] {
+        world.repo_with(id, "github", &forge, domain::Checks { shares_status_names, ..Default::default() });
+        world.expand_event(id, DeliveryId(id), vec![new_run(RunId(id))], Event::of(EventKind::MergeGroup));
+        world.empty().await;
+        let told = told(&forge, |_, _| true).await;
+        assert_eq!(told.last().unwrap().context, format!("troupe / ci ({name})"));
+        world.end(JobId { run: RunId(id), index: 0 }, Outcome::Succeeded).await;
+        world.copy.until("its end", |s| s.runs.iter().all(|(_, run)| run.outcome.is_some())).await;
+        world.empty().await;
+    }
     world.stop().await;
 }
 

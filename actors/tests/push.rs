@@ -1,9 +1,11 @@
 //! Tests one node from an accepted push to finished jobs: expansion from a real git server, checkout and run, as plain
 //! processes and in containers. The state is in memory.
 
+mod checkouts;
 mod merges;
 mod notifications;
 mod reruns;
+mod tools;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -157,14 +159,14 @@ async fn start_on(
 }
 
 fn register(node: &Node, server: &GitServer) {
-    register_with(node, server, domain::Checks::default());
+    register_with(node, server.url(), domain::Checks::default());
 }
 
-fn register_with(node: &Node, server: &GitServer, checks: domain::Checks) {
+fn register_with(node: &Node, clone_url: String, checks: domain::Checks) {
     node.copy.apply(Command::PutRepo {
         id: REPO,
         name: "team/demo".parse().unwrap(),
-        clone_url: server.url(),
+        clone_url,
         webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
         labels: Labels::default(),
         access: Access::default(),
@@ -268,7 +270,20 @@ async fn pushed(docker: bool) {
 impl Node {
     async fn raise_release(&self) {
         self.copy.until("a registered node", |state| state.nodes.contains(&self.node)).await;
-        self.copy.apply(domain::RaiseRelease { to: domain::Release::SECOND }.into());
+        self.copy.apply(domain::RaiseRelease { to: domain::Release::THIRD }.into());
+    }
+
+    /// Pushes a commit to the default branch, and returns the output of its first job, which must succeed.
+    async fn build(&self, delivery: u128, commit: String) -> String {
+        let event = Event { git_ref: "refs/heads/main".to_owned(), commit, ..Event::of(EventKind::Push) };
+        let (runs, why) = expanded(self, delivery, event, "").await;
+        let run = *runs.first().unwrap_or_else(|| panic!("{why}"));
+        let outcome = |state: &ClusterState| state.runs.get(&run)?.outcome;
+        let state = self.copy.until("its end", |state| outcome(state).is_some()).await;
+        let attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
+        let log = self.output(attempt).await;
+        assert_eq!(outcome(&state), Some(Outcome::Succeeded), "{:?}\n{log}", state.attempts.get(&attempt));
+        log
     }
 
     /// Stops the node and checks that no container is left.
@@ -347,6 +362,31 @@ async fn commit_message_can_skip_runs_and_the_delivery_says_so() {
     let of_none = Event { commit: String::new(), ..at(EventKind::RepositoryDispatch) };
     let (runs, reason) = expanded(&node, 3, of_none, "").await;
     assert_eq!((runs.len(), &*reason), (0, "no workflow at its commit runs for this event"));
+    node.end().await;
+}
+
+#[tokio::test]
+async fn events_that_no_forge_sends_name_their_repository() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(dir.path(), false).await;
+    let on = "{workflow_dispatch: , repository_dispatch: , schedule: [{cron: '0 0 1 1 *'}]}";
+    let name = "${{ github.event.repository.name }} ${{ github.event.repository.default_branch }}";
+    let workflow =
+        format!("on: {on}\nrun-name: {name}\njobs: {{a: {{runs-on: elsewhere, steps: [{{run: x}}]}}}}\n");
+    let (_server, _) = repository(&node, &workflow);
+    for (id, kind, payload, path) in [
+        (1, EventKind::WorkflowDispatch, r#"{"inputs":{}}"#, "ci.yml"),
+        (2, EventKind::RepositoryDispatch, r#"{"action":"go"}"#, ""),
+        (3, EventKind::Schedule, r#"{"schedule":"0 0 1 1 *"}"#, ".github/workflows/ci.yml"),
+    ] {
+        let event =
+            Event { git_ref: "refs/heads/main".to_owned(), payload: payload.to_owned(), ..Event::of(kind) };
+        let (runs, why) = expanded(&node, id, event, path).await;
+        let state = node.copy.until("any state", |_| true).await;
+        let run =
+            runs.first().and_then(|run| state.runs.get(run)).unwrap_or_else(|| panic!("{kind:?}: {why}"));
+        assert_eq!(&*run.title, "demo main", "{run:?}");
+    }
     node.end().await;
 }
 

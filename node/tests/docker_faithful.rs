@@ -98,6 +98,7 @@ fn built_in_actions_take_what_the_published_ones_take() {
     - uses: actions/checkout@v7
       with: {path: '${{ github.workspace }}/code', depth: 1, allow-unsafe-pr-checkout: false}
     - uses: actions/upload-artifact@v4
+      id: linux
       with: {name: dist-linux, path: code/sub/file}
     - uses: actions/upload-artifact@v7
       with: {path: 'code/*/file', archive: false}
@@ -105,15 +106,21 @@ fn built_in_actions_take_what_the_published_ones_take() {
       with: {pattern: 'dist-@(linux|macos)', path: four}
     - uses: actions/download-artifact@v5
       with: {pattern: '!dist-*', path: five, run-id: '${{ github.run_id }}', github-token: ''}
-    - run: test -f four/dist-linux/file && test -f five/file
+    - uses: actions/download-artifact@v4
+      with: {artifact-ids: '${{ steps.linux.outputs.artifact-id }},1', path: ids}
+    - run: test -f four/dist-linux/file -a -f five/file -a -f ids/dist-linux/file
     - uses: actions/cache/save@v4
       with: {path: four, key: ''}
     - uses: actions/cache@v4
       with: {path: five, key: "block\n"}
 "#;
     let (annotations, log) = succeeds(steps, &[("sub/file", "text")]);
-    assert_eq!(annotations[0], "warning :0 depth: actions/checkout has no such input");
-    assert!(annotations.len() == 2 && annotations[1].contains("the cache was not saved"), "{annotations:?}");
+    assert!(
+        annotations[0].starts_with("warning :0 depth: actions/checkout has no such input"),
+        "{annotations:?}"
+    );
+    assert_eq!(annotations[1], "warning :0 artifact-ids: this run has no artifact \"1\"");
+    assert!(annotations.len() == 3 && annotations[2].contains("the cache was not saved"), "{annotations:?}");
     assert!(log.contains("Artifact file: 1 files") && log.contains("Cache saved with key: block ("), "{log}");
 }
 
@@ -132,6 +139,7 @@ fn job_has_a_real_machine_and_the_paths_of_github() {
         test "$RUNNER_WORKSPACE" = "/home/runner/work/${GITHUB_REPOSITORY#*/}"
         touch ../beside /workspace/same; test -f same
         test $((GITHUB_RUN_ID + 1)) -gt ${{ fromJSON(github.run_id) }}
+        test ${#CI_RUN_ID} = 26
         test '${{ hashFiles('/workspace/file') }}' = '${{ hashFiles('file') }}'
     - uses: docker://troupe/busybox:local
       with: {args: 'test -f ../beside -a -f /workspace/same -a -f /github/workspace/same'}
@@ -142,6 +150,13 @@ fn job_has_a_real_machine_and_the_paths_of_github() {
         ends_with(0, &with_job(steps, &[("file", "text")]), &[("TROUPE_NODE__MEMORY_MIB", "5000")]);
     assert_eq!(annotations, [""; 0]);
     assert!(log.contains(r#"$ test "$PWD" = "$GITHUB_WORKSPACE" -a "$PWD" = "/home/runner/work/"#), "{log}");
+}
+
+#[test]
+fn job_that_runs_out_of_memory_names_the_setting() {
+    let there = with_job("\n    - run: dd if=/dev/zero of=/dev/null bs=1200M count=1", &[]);
+    let (_, log) = ends_with(1, &there, &[("TROUPE_NODE__MEMORY_MIB", "1024")]);
+    assert!(log.contains("the job has 1024 MiB; to give it more, set memory_mib for its label"), "{log}");
 }
 
 #[test]
@@ -156,6 +171,8 @@ fn local_actions_are_read_from_the_workspace_when_their_step_is_reached() {
       uses: ./optional
     - run: rm committed; ln -s code/act linked
     - uses: ./linked
+    - run: rm committed; mkdir file; ln -s ../code/act/action.yml file
+    - uses: ./file
     - run: rm committed; mkdir act; sed s/committed/changed/ code/act/action.yml >act/action.yml
     - uses: ./act
     - run: |

@@ -189,9 +189,8 @@ def artifacts() -> list[Case]:
 
 DOCUMENTED = {
     "A failed checkout leaves no `.git`": ["checkout: unknown ref"],
-    "checkout creates no tag of another `repository`": [
+    "If `ref` names both a branch and a tag": [
         "checkout: branch and tag of one name",
-        "checkout: other repository at a tag",
         "checkout: other repository with two refs of one name",
     ],
     "Checkout creates no remote branch": ["checkout: pull request"],

@@ -69,7 +69,7 @@ impl Mirrors {
 
     /// A mirror with the commit that a branch, tag or commit id names now, or that of the default branch for an
     /// empty ref. As in `actions/checkout`, a branch wins over a tag. The ref of the result is its full name.
-    /// The mirror has other commits and refs only `with_history`.
+    /// The mirror has other commits and other refs only `with_history`.
     ///
     /// # Errors
     /// As [`Mirrors::resolve_action`].
@@ -87,7 +87,25 @@ impl Mirrors {
             false => self.bring_action(repository, &point.commit).await,
         };
         let (mirror, commit) = brought.map_err(explained)?;
+        if !with_history && point.git_ref.starts_with("refs/tags/") {
+            self.bring_tag(repository, &mirror, &point).await.map_err(explained)?;
+        }
         Ok((mirror, Point { commit, ..point }))
+    }
+
+    /// Fetches a tag as it was created, so that `git describe` finds it.
+    async fn bring_tag(
+        &self,
+        repository: &ActionRepository,
+        mirror: &Path,
+        tag: &Point,
+    ) -> Result<(), Error> {
+        let lock = self.lock(mirror);
+        let _one_at_a_time = lock.lock().await;
+        if self.resolve(mirror, &tag.git_ref).await.as_ref() == Some(&tag.commit) {
+            return Ok(());
+        }
+        self.fetch_action(repository, mirror, (&tag.git_ref, &tag.git_ref)).await
     }
 
     /// Has a mirror of its own, because the other one is shallow.
@@ -350,18 +368,19 @@ impl Mirrors {
         if let Some(commit) = self.resolve(&mirror, id).await {
             return Ok((mirror, commit));
         }
-        self.fetch_action(repository, &mirror, id).await?;
+        // The ref tells the server at the next fetch which files are already here.
+        self.fetch_action(repository, &mirror, (id, &format!("refs/troupe/{id}"))).await?;
         let commit = self.resolve(&mirror, id).await.ok_or_else(|| missing(repository, id))?;
         Ok((mirror, commit))
     }
 
-    /// Fetches one commit without its history. If the server gives only branches and tags, fetches all of
+    /// Fetches one commit or tag into the ref `to`, without its history. If the server gives only branches and tags, fetches all of
     /// them.
     async fn fetch_action(
         &self,
         repository: &ActionRepository,
         mirror: &Path,
-        id: &str,
+        (from, to): (&str, &str),
     ) -> Result<(), Error> {
         let reach = Reach::open(&repository.url, repository.trust, (&self.root, mirror)).await?;
         let git = Git::new(mirror, self.fetch_timeout).asking(&reach);
@@ -372,8 +391,7 @@ impl Mirrors {
             args.extend(what);
             args.into_iter().map(str::to_owned).collect::<Vec<String>>()
         };
-        // The ref tells the server at the next fetch which files are already here.
-        let alone = git.run(&fetch(&["--depth=1"], &[&format!("+{id}:refs/troupe/{id}")])).await;
+        let alone = git.run(&fetch(&["--depth=1"], &[&format!("+{from}:{to}")])).await;
         match alone {
             Err(Error::Failed { stderr, .. })
                 if !says(&stderr, &[NO_COMMIT]) && !says(&stderr, &NO_REPOSITORY) =>

@@ -194,13 +194,30 @@ impl Mirrors {
     /// As [`Mirrors::ensure`].
     pub async fn look_up(&self, source: &Source, since: Instant) -> Result<Point, Error> {
         let dir = self.dir(source.repo);
-        let fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner).get(&dir).copied();
-        if fetched.is_some_and(|at| at >= since)
+        if self.has_fetched(&dir, since)
             && let Some(point) = self.find(&dir, &source.git_ref).await
         {
             return Ok(point);
         }
         self.ensure(source).await
+    }
+
+    /// Fetches branches and tags into the mirror that [`Mirrors::ensure`] has made, unless that happened after `since`.
+    ///
+    /// # Errors
+    /// Git's failure.
+    pub async fn refresh(&self, source: &Source, since: Instant) -> Result<(), Error> {
+        let dir = self.dir(source.repo);
+        let lock = self.lock(&dir);
+        let _one_at_a_time = lock.lock().await;
+        if self.has_fetched(&dir, since) {
+            return Ok(());
+        }
+        self.fetch(&dir, &source.url, ("", ""), Trust::Registered).await
+    }
+
+    fn has_fetched(&self, dir: &Path, since: Instant) -> bool {
+        self.fetched.lock().unwrap_or_else(PoisonError::into_inner).get(dir).is_some_and(|at| *at >= since)
     }
 
     /// The mirror of a submodule's repository, with this commit. Each superproject has its own, and separate

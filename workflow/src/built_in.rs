@@ -18,7 +18,7 @@ pub(crate) fn may_fall_short(what: Native, with: &Variables) -> bool {
                 let has_more = given("submodules").is_some() || given("lfs").is_some();
                 given("github-server-url").is_some() || given("repository").is_some() && has_more
             }
-            Native::DownloadArtifact if given("repository").is_some() => true,
+            Native::DownloadArtifact if given("repository").or(given("skip-decompress")).is_some() => true,
             _ => given("path").is_some_and(|text| text.contains("..") || text.contains("${{")),
         }
 }
@@ -52,6 +52,7 @@ pub(crate) fn shortfall(
         {
             Some("download from another repository")
         }
+        Native::DownloadArtifact if is_on("skip-decompress") => Some("keep an artifact as a zip file"),
         _ => climbs().then_some("follow `..` in a path"),
     }
 }
@@ -76,6 +77,7 @@ mod tests {
             (Native::UploadArtifact, &[("path", "!../a")], true),
             (Native::DownloadArtifact, &[("repository", "team/lib"), ("github-token", "t")], true),
             (Native::DownloadArtifact, &[("repository", "team/lib")], false),
+            (Native::DownloadArtifact, &[("skip-decompress", "true")], true),
         ] {
             let with: Variables =
                 with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

@@ -1,6 +1,6 @@
 //! Pull requests of a repository that builds merges.
 
-use domain::{Checks, Release};
+use domain::Checks;
 
 use super::*;
 
@@ -28,15 +28,14 @@ struct PullRequest {
 
 impl PullRequest {
     async fn open(node: &Node, of_base: &str, builds_merge: bool) -> Self {
-        node.copy.until("a registered node", |state| state.nodes.contains(&node.node)).await;
-        node.copy.apply(domain::RaiseRelease { to: Release::THIRD }.into());
+        node.raise_release().await;
         let server = GitServer::start(WORKFLOW).unwrap();
         let head = server.commit("topic", "of the pull request").unwrap();
         git(&server.repo(), &["update-ref", "refs/pull/7/head", &head]).unwrap();
         git(&server.repo(), &["branch", "topic"]).unwrap();
         git(&server.repo(), &["reset", "-q", "--hard", "HEAD^"]).unwrap();
         server.commit(of_base, "of the base").unwrap();
-        register_with(node, &server, Checks { builds_merge, ..Checks::default() });
+        register_with(node, server.url(), Checks { builds_merge, ..Checks::default() });
         Self { server, head }
     }
 

@@ -31,7 +31,7 @@ jobs:
     runs-on: ubuntu-latest
     container: { image: "troupe/busybox:local", options: --user 1234 }
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v5
         with: { artifact-ids: "${{ needs.up.outputs.id }}", path: /tmp/new/links }
       - run: |
           test "$(stat -c %a/%u /tmp /tmp/new /tmp/new/links/sub/absolute | xargs)" = "1777/0 755/1234 750/1234"

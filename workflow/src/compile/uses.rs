@@ -125,9 +125,9 @@ pub(super) fn uses(
         && (what == Native::Checkout
             || !Remote::parse(name).is_some_and(|at| unfolding.files.prefers_javascript(&at)))
     {
-        let version =
-            super::versions::behaviour(what, path.split_once('@').map_or("", |(_, git_ref)| git_ref));
-        let with = inputs(with);
+        let (git_ref, mut with) = (path.split_once('@').map_or("", |(_, git_ref)| git_ref), inputs(with));
+        let version = super::versions::behaviour(what, git_ref);
+        super::versions::add_defaults(what, git_ref, &mut with);
         // The published artifact actions up to version 3 need a service that nodes do not have.
         let late = (version != 3 && built_in::may_fall_short(what, &with))
             .then(|| LateAction::Published { uses: name.to_owned() });

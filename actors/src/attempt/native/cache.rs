@@ -9,7 +9,7 @@ use std::time::Duration;
 use domain::{Blob, CacheEntry, Command, RepoId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::inputs::{flag, known};
+use super::inputs::known;
 use super::inside::Inside;
 use super::{Inputs, NativeContext, NativeDone, Post};
 use storage::blobs::{Put, blocking};
@@ -76,10 +76,7 @@ fn repo_of(ctx: &NativeContext) -> Result<RepoId, String> {
 async fn find(ctx: &NativeContext, with: &Inputs) -> Result<(NativeDone, bool), String> {
     let all = ["key", "path", "restore-keys", "lookup-only", "fail-on-cache-miss"];
     let inputs = known(ctx, "actions/cache", with, &all, &IGNORED).await;
-    let (lookup_only, must) = (
-        flag("lookup-only", inputs.get("lookup-only"))?,
-        flag("fail-on-cache-miss", inputs.get("fail-on-cache-miss"))?,
-    );
+    let (lookup_only, must) = (inputs.is_true("lookup-only"), inputs.is_true("fail-on-cache-miss"));
     let keys = key::all(inputs.get("key"), inputs.get("restore-keys")).map_err(|e| e.to_string())?;
     let paths = match Paths::parse(inputs.get("path"), &ctx.workspace.path) {
         Ok(paths) => Some(paths),

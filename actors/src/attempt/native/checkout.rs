@@ -4,12 +4,14 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use domain::{Merge, Repo};
 use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
 
 use super::credentials::{Credentials, Pushing};
+use super::inputs::{Known, known};
 use super::{Inputs, NativeContext, NativeDone};
 use crate::contexts::urls;
 use addresses::Trust;
@@ -22,6 +24,23 @@ use workflow::Remote;
 /// The container's path of the mirror's objects, which checkouts share.
 pub(in crate::attempt) const OBJECTS: &str = "/troupe-objects";
 
+const INPUTS: [&str; 15] = [
+    "repository",
+    "ref",
+    "token",
+    "ssh-key",
+    "ssh-known-hosts",
+    "ssh-user",
+    "persist-credentials",
+    "path",
+    "clean",
+    "sparse-checkout",
+    "sparse-checkout-cone-mode",
+    "fetch-depth",
+    "fetch-tags",
+    "lfs",
+    "submodules",
+];
 /// Inputs without effect.
 const IGNORED: [&str; 6] = [
     "allow-unsafe-pr-checkout",
@@ -35,11 +54,11 @@ const IGNORED: [&str; 6] = [
 /// Maximum number of lines in `sparse-checkout`.
 const MAX_PATTERNS: usize = 1000;
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Wanted {
     /// Another repository than the run's own. Otherwise empty.
     repository: String,
-    /// For fetching another repository, and for pushing.
+    /// For fetching submodules or another repository, and for pushing.
     credentials: Credentials,
     /// Whether later steps can push.
     persist: bool,
@@ -52,15 +71,10 @@ struct Wanted {
     cone: bool,
     submodules: Nesting,
     lfs: bool,
-    /// Inputs that were given and have no effect.
-    ignored: Vec<String>,
-    /// Inputs that the action does not have.
-    unknown: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Nesting {
-    #[default]
     None,
     Direct,
     All,
@@ -68,62 +82,47 @@ enum Nesting {
 
 impl Wanted {
     /// `own` has the names of the run's repository: the one here and the one on its forge.
-    fn of(with: &Inputs, own: [&str; 2]) -> Result<Self, String> {
-        let mut wanted = Self { depth: 1, clean: true, cone: true, persist: true, ..Self::default() };
-        for (name, value) in with {
-            let value = value.trim();
-            let refused = |why: &str| Err(format!("{name}: {why}, found {value:?}"));
-            match name.to_ascii_lowercase().as_str() {
-                _ if value.is_empty() => {}
-                "path" => wanted.path = value.to_owned(),
-                "ref" => wanted.git_ref = value.to_owned(),
+    fn of(inputs: &Known, own: [&str; 2]) -> Result<Self, String> {
+        let text = |name| inputs.get(name).to_owned();
+        let is_true_or_empty = |name| inputs.get(name).is_empty() || inputs.is_true(name);
+        let repository = match inputs.get("repository") {
+            name if name.is_empty() || own.iter().any(|own| name.eq_ignore_ascii_case(own)) => "",
+            name if Remote::parse(&format!("{name}@x")).is_some_and(|of| of.repository == name) => name,
+            name => return Err(format!("repository: expected OWNER/NAME, found {name:?}")),
+        };
+        Ok(Self {
+            repository: repository.to_owned(),
+            credentials: Credentials {
+                token: text("token"),
+                key: text("ssh-key"),
+                user: text("ssh-user"),
+                known_hosts: text("ssh-known-hosts"),
+            },
+            persist: !inputs.has("persist-credentials") || inputs.is_true("persist-credentials"),
+            path: text("path"),
+            git_ref: text("ref"),
+            depth: match inputs.get("fetch-depth") {
+                "" => 1,
                 // The published action fetches all commits for a negative number or a word.
-                "fetch-depth" => wanted.depth = value.parse::<f64>().unwrap_or_default() as u32,
-                "repository" if own.iter().any(|own| value.eq_ignore_ascii_case(own)) => {}
-                "repository"
-                    if Remote::parse(&format!("{value}@x")).is_some_and(|of| of.repository == value) =>
-                {
-                    wanted.repository = value.to_owned();
-                }
-                "repository" => return refused("expected OWNER/NAME"),
-                "token" => wanted.credentials.token = value.to_owned(),
-                "ssh-key" => wanted.credentials.key = value.to_owned(),
-                "ssh-user" => wanted.credentials.user = value.to_owned(),
-                "ssh-known-hosts" => wanted.credentials.known_hosts = value.to_owned(),
-                "persist-credentials" => wanted.persist = flag(name, value)?,
-                "clean" => wanted.clean = value.eq_ignore_ascii_case("true"),
-                "fetch-tags" => wanted.tags = flag(name, value)?,
-                "submodules" => {
-                    wanted.submodules = match value.to_ascii_lowercase().as_str() {
-                        "false" => Nesting::None,
-                        "true" => Nesting::Direct,
-                        "recursive" => Nesting::All,
-                        _ => return refused("expected true, false or recursive"),
-                    }
-                }
-                "lfs" => wanted.lfs = flag(name, value)?,
-                "sparse-checkout" => {
-                    wanted.sparse = patterns(value).map_err(|why| format!("{name}: {why}"))?
-                }
-                "sparse-checkout-cone-mode" => wanted.cone = flag(name, value)?,
-                known if IGNORED.contains(&known) => wanted.ignored.push(known.to_owned()),
-                _ => wanted.unknown.push(name.clone()),
-            }
-        }
-        Ok(wanted)
+                depth => depth.parse::<f64>().unwrap_or_default() as u32,
+            },
+            tags: inputs.is_true("fetch-tags"),
+            clean: is_true_or_empty("clean"),
+            sparse: patterns(inputs.get("sparse-checkout"))
+                .map_err(|why| format!("sparse-checkout: {why}"))?,
+            cone: is_true_or_empty("sparse-checkout-cone-mode"),
+            submodules: match inputs.get("submodules").to_ascii_lowercase().as_str() {
+                "true" => Nesting::Direct,
+                "recursive" => Nesting::All,
+                _ => Nesting::None,
+            },
+            lfs: inputs.is_true("lfs"),
+        })
     }
 
     /// What later steps can push with.
     fn persisted(&self) -> Credentials {
         if self.persist { self.credentials.clone() } else { Credentials::default() }
-    }
-}
-
-fn flag(name: &str, value: &str) -> Result<bool, String> {
-    match value.to_ascii_lowercase().as_str() {
-        "true" => Ok(true),
-        "false" => Ok(false),
-        _ => Err(format!("{name}: expected true or false, found {value:?}")),
     }
 }
 
@@ -164,14 +163,9 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     let (id, repo) =
         ctx.repo.as_ref().ok_or("there is no repository to check out: this run belongs to none")?;
     let named = ctx.env.iter().rev().find(|(name, _)| name == "GITHUB_REPOSITORY");
-    let mut wanted = Wanted::of(with, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
+    let inputs = known(ctx, "actions/checkout", with, &INPUTS, &IGNORED).await;
+    let mut wanted = Wanted::of(&inputs, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
     wanted.path = below(&ctx.workspace.path, &wanted.path)?;
-    for name in &wanted.unknown {
-        ctx.lines.warn(&format!("{name}: actions/checkout has no such input")).await;
-    }
-    if !wanted.ignored.is_empty() {
-        ctx.lines.say(&format!("ignored inputs: {}", wanted.ignored.join(", "))).await;
-    }
     if !wanted.repository.is_empty() {
         return other(ctx, wanted).await;
     }
@@ -195,15 +189,22 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     };
     let (parts, is_stranger) = (&ctx.parts, ctx.event.from_fork);
     let sparse = (!wanted.sparse.is_empty()).then_some(Sparse { patterns: wanted.sparse, cone: wanted.cone });
-    let submodules = (wanted.submodules != Nesting::None).then(|| Submodules {
-        mirrors: parts.mirrors.clone(),
-        repo: *id,
-        url: url.clone(),
-        given: !is_stranger,
-        recursive: wanted.submodules == Nesting::All,
-    });
+    let submodules = match wanted.submodules {
+        Nesting::None => None,
+        nesting => Some(Submodules {
+            mirrors: parts.mirrors.clone(),
+            repo: *id,
+            url: wanted
+                .credentials
+                .for_fetching(web.as_ref().unwrap_or(&url))?
+                .unwrap_or_else(|| url.clone()),
+            given: !is_stranger,
+            recursive: nesting == Nesting::All,
+        }),
+    };
     let large_files = wanted.lfs.then(|| LargeFiles { url: url.clone(), given: !is_stranger });
     let source = Source { repo: *id, url, git_ref: wanted_ref, commit: wanted_commit };
+    let since = Instant::now();
     let Point { git_ref, commit } = match merge {
         Some(merge) => {
             parts.mirrors.ensure_merge(&source, merge).await.map_err(|e| e.to_string())?;
@@ -211,6 +212,12 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         }
         None => parts.mirrors.ensure(&source).await.map_err(|e| e.to_string())?,
     };
+    // An earlier job may have pushed a tag since this node has fetched the commit.
+    if (depth == 0 || tags)
+        && let Err(error) = parts.mirrors.refresh(&source, since).await
+    {
+        ctx.lines.warn(&format!("branches and tags may be out of date: {error}")).await;
+    }
     let mirror: PathBuf = parts.mirrors.dir(*id);
     if is_stranger && commit != ctx.event.commit && merge.is_none() {
         let seen = parts.mirrors.is_seen(&source, &commit).await;
@@ -289,11 +296,7 @@ async fn other(ctx: &NativeContext, wanted: Wanted) -> Result<NativeDone, String
     }
     let url = CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), wanted.repository));
     let url = url.map_err(|error| format!("repository: {error}"))?;
-    let url = match (wanted.credentials.with_key(&url)?, wanted.credentials.token.as_str()) {
-        (Some(url), _) => url,
-        (None, "") => url,
-        (None, token) => url.with_token(token).map_err(|error| format!("repository: {error}"))?,
-    };
+    let url = wanted.credentials.for_fetching(&url)?.unwrap_or(url);
     let repository = ActionRepository { url: url.clone(), trust: Trust::Registered };
     let brought =
         ctx.parts.mirrors.bring_other(&repository, &wanted.git_ref, wanted.depth != 1 || wanted.tags);
@@ -341,7 +344,7 @@ mod tests {
 
     fn wanted(with: &[(&str, &str)]) -> Result<Wanted, String> {
         let with = with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Wanted::of(&with, ["app", "team/app"])
+        Wanted::of(&Known(with), ["app", "team/app"])
     }
 
     #[test]
@@ -349,7 +352,9 @@ mod tests {
         for (text, depth) in [("-1", 0), ("all", 0), ("2.5", 2)] {
             assert_eq!(wanted(&[("fetch-depth", text)])?.depth, depth, "{text}");
         }
-        assert!(!wanted(&[("clean", "yes")])?.clean);
+        let odd =
+            wanted(&[("clean", "yes"), ("lfs", "1"), ("submodules", "yes"), ("persist-credentials", "")])?;
+        assert_eq!((odd.clean, odd.lfs, odd.submodules, odd.persist), (false, false, Nesting::None, false));
         Ok(())
     }
 
@@ -358,7 +363,7 @@ mod tests {
         let all = [
             ("path", "sub"),
             ("ref", "v1"),
-            ("Fetch-Depth", "0"),
+            ("fetch-depth", "0"),
             ("repository", "Team/App"),
             ("clean", "false"),
             ("submodules", "Recursive"),
@@ -367,15 +372,13 @@ mod tests {
             ("sparse-checkout", " src \n\n!docs\n"),
             ("sparse-checkout-cone-mode", "false"),
             ("token", "x"),
-            ("filter", "blob:none"),
         ];
         let found = wanted(&all)?;
         assert_eq!((found.path.as_str(), found.git_ref.as_str(), found.depth), ("sub", "v1", 0));
-        assert_eq!((&found.ignored[..], found.persisted().token.as_str()), (&["filter".to_owned()][..], "x"));
+        assert_eq!(found.persisted().token, "x");
         assert!(!found.clean && wanted(&[])?.clean);
         assert_eq!((found.submodules, found.lfs, found.tags, found.cone), (Nesting::All, true, true, false));
         assert_eq!(found.sparse, ["src", "!docs"]);
-        assert_eq!(wanted(&[("typo", "1")])?.unknown, ["typo"]);
         assert_eq!(
             ["", "/w/a", "./b/../a/"].map(|path| below("/w", path).ok()),
             ["", "a", "a"].map(|it| Some(it.to_owned()))
@@ -383,8 +386,6 @@ mod tests {
         assert!(["..", "/wide", "a/../../b"].iter().all(|path| below("/w", path).is_err()));
         for (bad, name) in [
             (("repository", "other/../app"), "repository"),
-            (("lfs", "maybe"), "lfs"),
-            (("submodules", "deep"), "submodules"),
             (("sparse-checkout", "src\n--stdin"), "sparse-checkout"),
         ] {
             let why = wanted(&[bad]).err().ok_or("it was taken")?;

@@ -37,13 +37,21 @@ pub(super) struct Pushing {
 impl Credentials {
     /// The URL with the SSH key, or None without a key. An HTTP URL becomes one for SSH, because keys work only
     /// there.
-    pub(super) fn with_key(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
+    fn with_key(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
         if self.key.is_empty() {
             return Ok(None);
         }
         let url =
             CloneUrl::parse(&over_ssh(&url.redacted(), &self.user)).and_then(|url| url.with_key(&self.key));
         url.map(Some).map_err(|error| format!("ssh-key: the URL for SSH {error}"))
+    }
+
+    /// The URL with these credentials. None if there are none that work with it.
+    pub(super) fn for_fetching(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
+        if !self.key.is_empty() || self.token.is_empty() || !url.is_http() {
+            return self.with_key(url);
+        }
+        url.clone().with_token(&self.token).map(Some).map_err(|error| format!("token: {error}"))
     }
 
     /// Prepares the credentials for a checkout of `url`, whose files belong to `owner`.

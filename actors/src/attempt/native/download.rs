@@ -23,7 +23,7 @@ use super::{Inputs, NativeContext, NativeDone};
 
 const INPUTS: [&str; 8] =
     ["name", "artifact-ids", "path", "pattern", "merge-multiple", "repository", "run-id", "github-token"];
-/// Inputs without effect: digests are always verified.
+/// Inputs without effect: digests are always verified, and only the published action keeps zip files.
 const IGNORED: [&str; 2] = ["digest-mismatch", "skip-decompress"];
 /// The init creates this file in the container, as the job's user.
 const SPOOL: &str = "/troupe/spool";
@@ -38,8 +38,10 @@ pub(super) async fn run(ctx: &NativeContext, version: u16, with: &Inputs) -> Res
         None => of_run(ctx),
     };
     let mut chosen = choose(&all, &inputs)?;
-    let is_named = !inputs.get("name").is_empty() || !inputs.get("artifact-ids").is_empty();
-    let is_single = chosen.len() == 1 && (is_named || version >= 5);
+    for id in ids(&inputs).filter(|id| chosen.iter().all(|one| one.id() != *id)) {
+        ctx.lines.warn(&format!("artifact-ids: this run has no artifact {id:?}")).await;
+    }
+    let is_single = chosen.len() == 1 && (!inputs.get("name").is_empty() || version >= 5);
     let has_parts = version == ADDS_TO_ARTIFACTS;
     if has_parts {
         let names: Vec<_> = chosen.iter().map(|one| whole_name(&one.name)).collect();
@@ -91,6 +93,10 @@ fn other_run(ctx: &NativeContext, inputs: &Known) -> Result<Option<RunId>, Strin
         .ok_or_else(|| format!("run-id: this repository has no run {named:?} that this one may read"))
 }
 
+fn ids(inputs: &Known) -> impl Iterator<Item = &str> {
+    inputs.get("artifact-ids").split([',', '\n']).map(str::trim).filter(|id| !id.is_empty())
+}
+
 fn choose<'a>(all: &'a BTreeMap<String, Listed>, inputs: &Known) -> Result<Vec<&'a Listed>, String> {
     let absent = |input: &str, wanted: &str, show: fn(&Listed) -> String| {
         let there = all.values().map(show).collect::<Vec<_>>().join(", ");
@@ -109,11 +115,9 @@ fn choose<'a>(all: &'a BTreeMap<String, Listed>, inputs: &Known) -> Result<Vec<&
             named::check_name(name).map_err(|e| format!("name: {e}"))?;
             Ok(vec![all.get(name).ok_or_else(|| absent("name", name, |one| one.name.clone()))?])
         }
-        ("", ids) => {
-            let find = |id| {
-                all.values().find(|one| one.id() == id).ok_or_else(|| absent("artifact-ids", id, Listed::id))
-            };
-            ids.split([',', '\n']).map(str::trim).filter(|id| !id.is_empty()).map(find).collect()
+        ("", wanted) => {
+            let found = Vec::from_iter(ids(inputs).filter_map(|id| all.values().find(|one| one.id() == id)));
+            if found.is_empty() { Err(absent("artifact-ids", wanted, Listed::id)) } else { Ok(found) }
         }
         _ => Err("give either name or artifact-ids, not both".to_owned()),
     }

@@ -3,12 +3,17 @@
 use super::{Inputs, NativeContext};
 
 /// Known inputs by lower-case name.
-pub(super) struct Known(Vec<(String, String)>);
+pub(super) struct Known(pub(super) Vec<(String, String)>);
 
 impl Known {
     /// The value without surrounding white space. Empty if it was not given.
     pub(super) fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.trim())
+    }
+
+    /// For actions that take all other values for false.
+    pub(super) fn is_true(&self, name: &str) -> bool {
+        self.get(name).eq_ignore_ascii_case("true")
     }
 
     /// Whether the step names the input, perhaps with an empty value.
