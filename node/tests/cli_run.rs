@@ -22,11 +22,54 @@ fn a_file_outside_a_checkout_is_refused_with_advice() {
 fn a_file_that_is_wrong_is_told_of_as_lint_does() {
     let there = Checkout::of(&[(FILE, "on: push\njobs:\n  a:\n    runs-on: x\n    stepz: []\n")]);
     let run = done(there.run(&[FILE]));
+    let (_, found) = lint(&there);
+    assert!(found.contains("ci.yml:5:5"), "{found}");
+    assert_eq!((run.code, run.stdout), (Some(2), found));
+}
+
+/// Returns the exit code and the output of `troupe workflow lint`.
+fn lint(there: &Checkout) -> (Option<i32>, String) {
     let mut lint = std::process::Command::new(env!("CARGO_BIN_EXE_troupe"));
     lint.args(["workflow", "lint", FILE]).current_dir(there.path(""));
     let lint = done(lint);
-    assert!(lint.stdout.contains("ci.yml:5:5"), "{}", lint.stdout);
-    assert_eq!((run.code, run.stdout), (Some(2), lint.stdout));
+    (lint.code, lint.stdout)
+}
+
+#[test]
+fn lint_reports_what_a_node_would_refuse_also_in_called_files() {
+    let called = "on: workflow_call
+jobs:
+  a:
+    runs-on: x
+    steps: [{run: x}]
+    services:
+      one: {image: x, options: --name one}
+      two: {image: x, options: --privileged, volumes: ['/etc:/host']}
+";
+    let caller = "on: push\njobs: {a: {uses: ./.github/workflows/called.yml}}";
+    let (code, found) = lint(&Checkout::of(&[(FILE, caller), (".github/workflows/called.yml", called)]));
+    let found =
+        Vec::from_iter(found.lines().filter_map(|line| line.strip_prefix(".github/workflows/called.yml:")));
+    assert_eq!((code, found.len()), (Some(2), 3), "{found:?}");
+    for (line, wanted) in found.iter().zip([
+        "7:32: --name only sets",
+        "8:32: cannot create a container with these options in Troupe",
+        "8:56: volumes are by name",
+    ]) {
+        assert!(line.starts_with(wanted), "{line}");
+    }
+}
+
+#[test]
+fn lint_accepts_a_large_run_and_reports_one_that_is_too_large() {
+    let with_variable = |bytes: usize| {
+        let jobs = (0..300).map(|n| format!("  j{n}: {{runs-on: x, steps: [{{run: echo {n}}}]}}\n"));
+        let text = format!("on: push\nenv: {{A: {}}}\njobs:\n{}", "x".repeat(bytes), String::from_iter(jobs));
+        lint(&Checkout::of(&[(FILE, &text)]))
+    };
+    assert_eq!(with_variable(2000), (Some(0), String::new()));
+    let (code, found) = with_variable(10_000);
+    assert!(code == Some(2) && found.contains("the limit is 2097152"), "{found}");
 }
 
 #[test]

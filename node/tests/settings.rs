@@ -96,6 +96,36 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn variable_of_an_environment_overrides_that_of_the_repository_and_goes_with_it() {
+    let node = Alone::with(|config| config.node.slots = 2).await;
+    let steps =
+        "runs-on: linux, steps: [{run: 'test \"${{ vars.HOST }} ${{ vars.TEAM }}\" = \"$GITHUB_JOB blue\"'}]";
+    let text = format!("on: push\njobs: {{plain: {{{steps}}}, staged: {{environment: Staging, {steps}}}}}");
+    let git = GitServer::start(&text).unwrap();
+    let own = "/variables/HOST?environment=staging";
+    for (path, body) in [
+        ("", json!({ "clone_url": git.url(), "webhook_secret": SECRET, "labels": ["linux"] })),
+        ("/variables/TEAM", json!({ "value": "blue" })),
+        ("/variables/HOST", json!({ "value": "plain" })),
+        ("/environments/staging", json!({ "approval": false })),
+        (own, json!({ "value": "staged" })),
+    ] {
+        assert_eq!(node.put(&format!("/v1/repos/demo{path}"), body).await.0, StatusCode::CREATED, "{path}");
+    }
+    push(&node, &git.head().unwrap()).await;
+    let run = node.run_until(|run| run["outcome"].is_string()).await;
+    assert_eq!(run["outcome"], "succeeded", "{run}");
+    let (environment, list) =
+        ("/v1/repos/demo/environments/staging", "/v1/repos/demo/variables?environment=staging");
+    assert_eq!(node.get(list).await.1["items"], json!([{ "name": "HOST", "value": "staged" }]));
+    node.delete(environment).await;
+    assert_eq!(node.get(list).await.0, StatusCode::NOT_FOUND);
+    node.put(environment, json!({ "approval": false })).await;
+    assert_eq!(node.get(list).await.1["items"], json!([]));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn variables_and_environments_are_listed_changed_and_removed_and_bad_ones_named() {
     let node = Alone::start().await;
     node.add_repo("team/app").await;

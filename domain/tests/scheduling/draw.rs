@@ -21,7 +21,7 @@ pub struct Draw(SmallRng);
 /// A node with a GiB for each CPU.
 pub fn plain_node(id: u64, cpus: u32, slots: u16) -> NodeFacts {
     let resources = Resources { cpu_millis: cpus * 1000, memory_mib: cpus * 1024 };
-    NodeFacts { capacity: Capacity { resources, slots }, ..node_facts(id, "0.2.0") }
+    NodeFacts { capacity: Capacity { resources, slots }, ..node_facts(id, "0.3.0") }
 }
 
 impl Draw {
@@ -90,6 +90,7 @@ impl Draw {
                 backoff_seconds: self.pick(&[0, 5]),
                 ..Retry::of_losses(3)
             },
+            is_unsized: self.one_in(4).into(),
             spread: self.one_in(4),
             requirements: requirements.stored(),
             image: Some(self.pick(&IMAGES).into()).into(),

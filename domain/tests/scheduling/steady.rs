@@ -49,7 +49,7 @@ pub struct Steady {
 impl Steady {
     pub fn new(mut log: Log, draw: Draw, nodes: Vec<NodeFacts>, weights: &[u32], mut policy: Policy) -> Self {
         nodes.iter().for_each(|facts| log.must_apply(Command::RegisterNode(facts.clone())));
-        log.must_apply(RaiseRelease { to: Release::SECOND }.into());
+        log.must_apply(RaiseRelease { to: Release::THIRD }.into());
         for (id, weight) in (0..).zip(weights) {
             let (name, allowance) =
                 (format!("o/r{id}"), Allowance { weight: Some(*weight), ..Allowance::default() });

@@ -63,7 +63,7 @@ impl Census {
     fn add(&mut self, state: &ClusterState, id: JobId, node: NodeId) {
         if !state.copying.contains(&id) {
             let used = self.used.entry(node).or_default();
-            *used = used.plus(Room::of_job(rules::job(state, id)));
+            *used = used.plus(Room::of_job(state, node, rules::job(state, id)));
         }
         for scope in scopes_of(state, id) {
             *self.active.entry(scope).or_default() += 1;
@@ -72,7 +72,8 @@ impl Census {
 
     /// Whether a node has room for a job, which may be among those that are counted there.
     fn has_room(&self, state: &ClusterState, node: NodeId, job: &Job, is_counted: bool) -> bool {
-        let (used, wanted) = (self.used.get(&node).copied().unwrap_or_default(), Room::of_job(job));
+        let (used, wanted) =
+            (self.used.get(&node).copied().unwrap_or_default(), Room::of_job(state, node, job));
         Room::of_node(state, node).holds(if is_counted { used } else { used.plus(wanted) }, wanted)
     }
 }

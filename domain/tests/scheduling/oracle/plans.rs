@@ -131,12 +131,12 @@ impl Outlook<'_> {
         for later in
             self.claims.iter().filter(|it| it.turn > turn && it.share == share && suits(state, it.node, own))
         {
-            let other = later.job;
+            let (other, room_of) = (later.job, |job| Room::of_job(state, later.node, job));
             if self.is_limited(id) {
                 seen.note(Fact::OvertakenAtLimit);
             } else if later.is_privileged {
                 seen.note(Fact::OvertakenByReservation);
-            } else if later.is_placement && Room::of_job(job(state, other)).covers(Room::of_job(own)) {
+            } else if later.is_placement && room_of(job(state, other)).covers(room_of(own)) {
                 panic!("{other} starts before {id}, which fits into its room");
             } else if turn.0 > self.now.0 {
                 seen.note(Fact::OvertakenBeforeDue);

@@ -26,8 +26,12 @@ fn has(node: &NodeTraits, name: &str, value: &str) -> bool {
 pub struct Room([u32; 5]);
 
 impl Room {
-    pub fn of_job(job: &Job) -> Self {
-        let (size, more) = (job.resources, job.requirements());
+    pub fn of_job(state: &ClusterState, node: NodeId, job: &Job) -> Self {
+        let (mut size, more) = (job.resources, job.requirements());
+        if job.sizing.has_fair_memory {
+            let [slots, cpu_millis, memory_mib, ..] = Self::of_node(state, node).0;
+            size.memory_mib = (memory_mib / slots.min(cpu_millis / 1000).max(1)).max(1024);
+        }
         Self([1, size.cpu_millis, size.memory_mib, more.disk_mib, more.devices.values().sum::<u16>().into()])
     }
 
@@ -65,7 +69,7 @@ pub fn suits(state: &ClusterState, id: NodeId, job: &Job) -> bool {
     let is_true = |text: String| EXPRESSIONS.iter().any(|(known, meaning)| *known == text && meaning(traits));
     !node.lost
         && !node.drain
-        && Room::of_node(state, id).covers(Room::of_job(job))
+        && Room::of_node(state, id).covers(Room::of_job(state, id, job))
         && job.labels.iter().all(|wanted| node.labels.iter().any(|label| label == wanted))
         && traits.taints.is_subset(&job.requirements().tolerate)
         && job.requirements().require.as_ref().is_none_or(|expression| is_true(expression.to_string()))

@@ -25,7 +25,7 @@ impl World {
             return;
         }
         let (repo, count) = (self.draw.pick(&self.repos), (self.draw.within(1..=5) * self.scale) as usize);
-        let most = domain::limits::jobs_per_run(domain::Release::SECOND);
+        let most = domain::limits::jobs_per_run(domain::Release::THIRD);
         for first in (0..count).step_by(most) {
             let jobs = (0..most.min(count - first) as u16).map(|index| self.new_job(index)).collect();
             self.log.push(repo, jobs);

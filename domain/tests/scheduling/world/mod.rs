@@ -109,7 +109,7 @@ impl World {
         (0..nodes).for_each(|_| world.add_runner());
         let first = world.runners.values().next().expect("there are nodes").facts.clone();
         world.log.must_apply(Command::RegisterNode(first));
-        world.log.must_apply(RaiseRelease { to: Release::SECOND }.into());
+        world.log.must_apply(RaiseRelease { to: Release::THIRD }.into());
         for (id, name) in world.repos.into_iter().zip(REPOS) {
             world.log.must_apply(put_named_repo(id, name));
         }
