@@ -22,22 +22,6 @@ source scripts/lib/common.sh
 # shellcheck source=scripts/lib/target.sh
 source scripts/lib/target.sh
 
-# Sets VENV.
-install_fuzzer() {
-    local cache=${TROUPE_BUILD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/troupe}
-    mkdir -p "$cache"
-    VENV=$(realpath "$cache")/schemathesis-$(python3 --version | cat - "$FILES/requirements.txt" | sha256sum | cut -c 1-16)
-    {
-        flock 9
-        [[ ! -e $VENV/installed ]] || return 0
-        python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
-        python3 -m venv --clear "$VENV"
-        "$VENV/bin/pip" install --quiet --disable-pip-version-check --no-compile --only-binary :all: \
-            --requirement "$FILES/requirements.txt" || die "cannot install schemathesis; the reason is above"
-        touch "$VENV/installed"
-    } 9>"$VENV.lock"
-}
-
 # Arguments: METHOD PATH [JSON]
 api() {
     curl --silent --show-error --fail-with-body -X "$1" -H "Authorization: Bearer $(cat data/admin-token)" ${3:+--data "$3"} "$URL/v1/$2"
@@ -114,7 +98,7 @@ main() {
         "to do: run this as root, or allow user namespaces"
     mapfile -t missing < <(missing_packages curl:curl git:git ip:iproute2 jq:jq python3:python3)
     install_packages "${missing[@]}"
-    install_fuzzer
+    install_python_packages schemathesis "$FILES/requirements.txt"
     if [[ -z $TROUPE_BIN ]]; then
         find_rust
         cargo build --quiet "${SHARED_BUILD[@]}"

@@ -82,3 +82,19 @@ print_times() {
     local line
     for line in "${TIMES[@]}"; do printf '%s:   %s\n' "$PROGRAM" "$line"; done
 }
+
+# Installs Python packages once, in the build cache. Sets VENV to their folder. Arguments: NAME REQUIREMENTS_FILE
+install_python_packages() {
+    local cache=${TROUPE_BUILD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/troupe}
+    mkdir -p "$cache"
+    python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
+    VENV=$(realpath "$cache")/$1-$(python3 --version | cat - "$2" | sha256sum | cut -c 1-16)
+    {
+        flock 9
+        [[ ! -e $VENV/installed ]] || return 0
+        python3 -m venv --clear "$VENV"
+        "$VENV/bin/pip" install --quiet --disable-pip-version-check --no-compile --only-binary :all: \
+            --requirement "$2" || die "cannot install $1; the reason is above"
+        touch "$VENV/installed"
+    } 9>"$VENV.lock"
+}
