@@ -16,6 +16,8 @@ repeat() { CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo nextest run --workspa
 
 echo "== alerts, until they fire"
 TROUPE_ALERTS=firing scripts/test.sh -E 'package(chaos) and test(/^health::/)'
+echo "== the chaos tests that scripts/test.sh leaves out"
+repeat 'package(chaos) and test(/^(planted::|losses::output_in_(azure|gcs))/)'
 echo "== $kills kills"
 TROUPE_CRASH_KILLS=$kills repeat 'package(crash) and test(/^killed::/)'
 echo "== $((seeds * 10)) histories of the state machine"
@@ -28,11 +30,12 @@ echo "== $seeds seeds"
 cargo run -p simulation --release -- --seeds "$seeds"
 echo "== planted bugs, each within 200 seeds"
 cargo run -p simulation --release --features planted-bugs -- --bug all --seeds 200
+# The test of the container image downloads packages, and these engines have no route out.
 for engine in docker podman; do
     echo "== containers on $engine"
     CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} scripts/with-engine.sh "$engine" \
         cargo nextest run --offline --workspace --exclude domain --profile ci \
-        -E 'test(/^docker_faithful::/) or package(containers) and test(/^docker_(beside|engine|executor|images)::/)'
+        -E 'test(/^docker_/) and not test(/^docker_package::container_image/)'
 done
 echo "== pull requests in Gitea"
 scripts/test-gitea.sh
