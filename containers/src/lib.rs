@@ -143,7 +143,9 @@ pub struct Exit {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot pull image {image}: {why}; check its name and that its registry is reachable")]
+    #[error(
+        "cannot pull image {image}: {why}; check its name, the credentials, and that its registry is reachable"
+    )]
     ImageMissing {
         image: String,
         /// The engine's own error text.

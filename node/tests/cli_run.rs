@@ -61,6 +61,19 @@ jobs:
 }
 
 #[test]
+fn lint_warns_of_unknown_inputs_of_built_in_actions_and_of_actions_that_need_github() {
+    let steps =
+        "[{uses: actions/checkout@v4, with: {fetch_depth: 0, filter: x}}, {uses: actions/deploy-pages@v4}]";
+    let (code, found) =
+        lint(&Checkout::of(&[(FILE, &format!("on: push\njobs: {{a: {{runs-on: x, steps: {steps}}}}}"))]));
+    assert_eq!((code, found.lines().count()), (Some(0), 2), "{found}");
+    assert!(
+        found.contains("Did you mean \"fetch-depth\"?") && found.contains("only in runs on GitHub"),
+        "{found}"
+    );
+}
+
+#[test]
 fn lint_accepts_a_large_run_and_reports_one_that_is_too_large() {
     let with_variable = |bytes: usize| {
         let jobs = (0..300).map(|n| format!("  j{n}: {{runs-on: x, steps: [{{run: echo {n}}}]}}\n"));

@@ -153,6 +153,17 @@ fn job_has_a_real_machine_and_the_paths_of_github() {
 }
 
 #[test]
+fn labels_match_in_any_case_also_in_jobs_that_are_decided_later() {
+    let workflow = "
+on: push
+jobs:
+  a: {runs-on: [Ubuntu-Latest, LINUX], steps: [{run: 'true'}]}
+  b: {needs: a, runs-on: \"${{ needs.a.result == 'success' && 'UBUNTU-latest' }}\", steps: [{run: echo ran}]}
+";
+    assert!(ends_with(0, &Checkout::of(&[(FILE, workflow)]), &[]).1.contains("| ran"));
+}
+
+#[test]
 fn job_that_runs_out_of_memory_names_the_setting() {
     let there = with_job("\n    - run: dd if=/dev/zero of=/dev/null bs=1200M count=1", &[]);
     let (_, log) = ends_with(1, &there, &[("TROUPE_NODE__MEMORY_MIB", "1024")]);

@@ -275,11 +275,15 @@ impl Mirrors {
 
     /// A mirror that was fetched with credentials may have what these ones may not read, so the server must be
     /// asked.
-    async fn check_access(&self, repository: &ActionRepository) -> Result<(), Error> {
-        match repository.url.credentials() {
-            Credentials::Nobody => Ok(()),
-            Credentials::Basic(..) | Credentials::Key(_) => self.ask(repository, HEAD, &[]).await.map(drop),
+    pub(super) async fn check_access(
+        &self,
+        repository: &ActionRepository,
+        wanted: &str,
+    ) -> Result<(), Error> {
+        if *repository.url.credentials() == Credentials::Nobody {
+            return Ok(());
         }
+        self.ask(repository, HEAD, &[]).await.map(drop).map_err(|error| explained(error, repository, wanted))
     }
 
     /// Asks the server for the commit of a ref, and for its full name. A short name is of the first of `kinds` that has it.
@@ -334,7 +338,7 @@ impl Mirrors {
         let explained = |error| explained(error, repository, git_ref);
         Ok(match is_commit_id(git_ref) {
             true => {
-                self.check_access(repository).await.map_err(explained)?;
+                self.check_access(repository, git_ref).await?;
                 Point { git_ref: String::new(), commit: git_ref.to_owned() }
             }
             false => self.ask(repository, git_ref, &kinds).await.map_err(explained)?,
@@ -350,7 +354,7 @@ impl Mirrors {
         if !is_commit_id(commit) {
             return Err(Error::BadRef { found: commit.chars().take(80).collect() });
         }
-        self.check_access(repository).await.map_err(|error| explained(error, repository, commit))?;
+        self.check_access(repository, commit).await?;
         self.bring_action(repository, commit).await.map_err(|error| explained(error, repository, commit))
     }
 

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use super::clone_url::Credentials;
 use super::git::Git;
 use super::reach;
-use super::{CloneUrl, Error, check_ref, lfs};
+use super::{ActionRepository, CloneUrl, Error, check_ref, lfs};
 use addresses::Trust;
 use vault::{Purpose, Vault};
 
@@ -238,6 +238,13 @@ impl Mirrors {
         let dir = all.join(&name[..40]);
         let lock = self.lock(&all);
         let _one_at_a_time = lock.lock().await;
+        // The mirror may have what was fetched with other credentials. While the server is down, it serves all.
+        if self.resolve(&dir, commit).await.is_some()
+            && let Err(refused @ Error::NoSuchCommit { .. }) =
+                self.check_access(&ActionRepository { url: url.clone(), trust }, commit).await
+        {
+            return Err(refused);
+        }
         let source = Source { repo: of, url, git_ref: String::new(), commit: commit.to_owned() };
         self.bring(&dir, &source, trust).await?;
         mark_as_used(&dir)?;

@@ -1,4 +1,5 @@
-//! Tells what the built-in actions cannot do. The published action then runs in their place.
+//! Tells which inputs the built-in actions have, and what they cannot do. The published action then runs in their
+//! place.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +7,33 @@ use domain::{Native, Variables};
 
 use crate::contexts;
 use crate::expression::Value;
+
+/// The names of a built-in action's inputs, and of those that it accepts without effect. Both are separated by spaces.
+#[must_use]
+pub fn input_names(what: Native) -> (&'static str, &'static str) {
+    let of_caches = "upload-chunk-size enablecrossosarchive save-always";
+    match what {
+        Native::Checkout => (
+            "repository ref token ssh-key ssh-known-hosts ssh-user persist-credentials path clean sparse-checkout \
+             sparse-checkout-cone-mode fetch-depth fetch-tags lfs submodules",
+            "allow-unsafe-pr-checkout ssh-strict set-safe-directory github-server-url show-progress filter",
+        ),
+        Native::Cache | Native::CacheRestore => {
+            ("key path restore-keys lookup-only fail-on-cache-miss", of_caches)
+        }
+        Native::CacheSave => ("key path", of_caches),
+        // Each block is compressed if that makes it smaller.
+        Native::UploadArtifact => (
+            "name path if-no-files-found retention-days overwrite include-hidden-files archive",
+            "compression-level",
+        ),
+        // Digests are always verified, and only the published action keeps zip files.
+        Native::DownloadArtifact => (
+            "name artifact-ids path pattern merge-multiple repository run-id github-token",
+            "digest-mismatch skip-decompress",
+        ),
+    }
+}
 
 /// Whether [`shortfall`] may find something once these inputs are evaluated.
 pub(crate) fn may_fall_short(what: Native, with: &Variables) -> bool {

@@ -2,6 +2,8 @@
 //!
 //! Must not depend on where the facts come from.
 
+use std::collections::BTreeSet;
+
 use std::borrow::Cow;
 use std::io::Read as _;
 
@@ -30,6 +32,8 @@ pub struct Facts {
     pub urls: Urls,
     /// Names and values.
     pub variables: Vec<(String, String)>,
+    /// All that the cluster's members have.
+    pub labels: BTreeSet<String>,
 }
 
 /// The addresses of a forge, empty if not known.

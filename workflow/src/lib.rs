@@ -46,6 +46,7 @@ pub mod template;
 mod variants;
 mod yaml;
 
+pub use built_in::input_names;
 pub use compile::{
     NoFiles, check_artifacts, digest_of_action, directory_of, late_action, lint, mebibytes, title_of,
     warnings,

@@ -167,6 +167,7 @@ impl Given {
         }
         given.containers =
             JobContainers::of(&container, &services, (size, &workspace), (of_volumes, has_engine))?;
+        given.size.has_memory_option = given.containers.extras.options.memory.is_some();
         if let Some(beside) = parts.executor.beside().filter(|_| spec.expressions) {
             let called = |part: &Part| beside.called(attempt, part, slot);
             given.contexts.push(("job".to_owned(), given.containers.context(called)));

@@ -366,7 +366,8 @@ mod tests {
 
     #[test]
     fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), String> {
-        const SIZE: Size = Size { limits: JOB, reserved_cpu_millis: 1000, is_unsized: false };
+        const SIZE: Size =
+            Size { limits: JOB, reserved_cpu_millis: 1000, is_unsized: false, has_memory_option: false };
         let workspace = Workspace { path: "/w".to_owned(), mounts: Vec::new() };
         let own = Container {
             volumes: vec!["data:/data".to_owned()],

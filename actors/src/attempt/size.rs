@@ -10,6 +10,8 @@ pub(super) struct Size {
     pub(super) reserved_cpu_millis: u32,
     /// Whether the queue's policy can change it.
     pub(super) is_unsized: bool,
+    /// Whether the options of the job's container limit its memory further.
+    pub(super) has_memory_option: bool,
 }
 
 impl Size {
@@ -23,16 +25,22 @@ impl Size {
             let offered = node.resources.cpu_millis;
             limits.cpu_millis = if offered as usize / 1000 < machine_cpus { offered } else { 0 };
         }
-        Self { limits, reserved_cpu_millis: job.resources.cpu_millis, is_unsized: job.sizing.is_unsized }
+        Self {
+            limits,
+            reserved_cpu_millis: job.resources.cpu_millis,
+            is_unsized: job.sizing.is_unsized,
+            has_memory_option: false,
+        }
     }
 
     /// For a job in which the kernel has killed a process.
     pub(super) fn out_of_memory(self) -> String {
         let setting = match self.is_unsized {
+            _ if self.has_memory_option => "--memory in the options of its container, up to that",
             true => {
                 "memory_mib for its label or repository in `troupe queue policy`, or x-troupe.resources.memory"
             }
-            false => "x-troupe.resources.memory, or --memory of `troupe submit`",
+            false => "x-troupe.resources.memory, or --memory-mib for an ad hoc job",
         };
         let has = self.limits.memory_mib;
         format!(

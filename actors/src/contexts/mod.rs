@@ -3,7 +3,7 @@
 //!
 //! Must not depend on how expressions are evaluated or how steps run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{AttemptId, ClusterState, FirstRun, JobId, Repo, Run, RunId, Variables};
 use serde_json::{Map, Value as Json, json};
@@ -56,6 +56,12 @@ pub fn known(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>
         urls: repo.map(urls::of).unwrap_or_default(),
         ..contexts::Facts::default()
     }
+}
+
+/// The labels of all members.
+pub fn labels(state: &ClusterState) -> BTreeSet<String> {
+    let all = BTreeSet::from_iter(state.nodes.iter().flat_map(|(_, node)| node.labels.iter()));
+    all.into_iter().map(str::to_owned).collect()
 }
 
 /// Builds all contexts of a job, by name.

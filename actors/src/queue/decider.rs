@@ -118,6 +118,7 @@ fn task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
     let facts = Facts {
         variables: needs::variables(state, run.repo),
+        labels: contexts::labels(state),
         ..contexts::known(repo, id.run, run, state.first_runs.get(&id.run))
     };
     Ok(Decide {

@@ -394,6 +394,7 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         repository: urls::repository(repo),
         urls: urls::of(repo),
         variables: needs::variables(state, Some(delivery.repo)),
+        labels: crate::contexts::labels(state),
         ..Facts::default()
     };
     use EventKind::{RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};

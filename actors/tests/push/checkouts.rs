@@ -73,11 +73,11 @@ jobs:
     runs-on: linux
     steps:
       - uses: actions/checkout@v4
+        with: {submodules: true, token: t0ken}
+      - uses: actions/checkout@v4
         id: wrong
         continue-on-error: true
-        with: {submodules: true, token: wr0ng}
-      - uses: actions/checkout@v4
-        with: {submodules: true, token: t0ken}
+        with: {submodules: true, token: wr0ng, path: other}
       - run: test ${{ steps.wrong.outcome }} = failure; cat lib/which
 ";
     let server = PrivateGit::start(workflow, "x-access-token", "t0ken").unwrap();

@@ -123,7 +123,7 @@ pub(super) fn warn_of_short(name: &str, value: &str) {
     }
 }
 
-/// Reads a file without the newlines at its end, which editors add.
+/// Reads a file without the byte order mark and the last newlines, which editors add.
 pub(super) fn value_in(path: &Path) -> Result<String, Failure> {
     let file = std::fs::File::open(path);
     value_of(file.map_err(|source| Failure::Input { path: path.to_owned(), source })?, path)
@@ -132,10 +132,10 @@ pub(super) fn value_in(path: &Path) -> Result<String, Failure> {
 fn value_of(from: impl Read, path: &Path) -> Result<String, Failure> {
     let mut text = String::new();
     // Read slightly more than the limit, so that the API can refuse the value and name the limit.
-    let most = MAX_SECRET_BYTES as u64 + 3;
+    let most = MAX_SECRET_BYTES as u64 + 6;
     let read = from.take(most).read_to_string(&mut text);
     read.map_err(|source| Failure::Input { path: path.to_owned(), source })?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
 }
 
 fn path(repo: &RepoName, name: &str, of: &Of) -> String {

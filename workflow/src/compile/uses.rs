@@ -19,6 +19,9 @@ const MAX_STEPS: usize = 10_000;
 /// For the steps of one job. Each has its own copy of its defaults, and of the action that it uses.
 const STEPS: Budget = Budget::mebibytes(8);
 
+/// How the names of actions begin that report to a run on GitHub, or need its identity.
+const NEED_GITHUB: [&str; 3] = ["github/codeql-action/", "actions/deploy-pages", "actions/attest"];
+
 /// Expands actions into their steps, which may use actions themselves. One limit covers all steps, however
 /// they are nested.
 pub(crate) struct Unfolding<'a> {
@@ -127,13 +130,28 @@ pub(super) fn uses(
     {
         let (git_ref, mut with) = (path.split_once('@').map_or("", |(_, git_ref)| git_ref), inputs(with));
         let version = super::versions::behaviour(what, git_ref);
+        let (used, ignored) = built_in::input_names(what);
+        check_inputs(&with, &Vec::from_iter(used.split(' ').chain(ignored.split(' '))), action.at, c);
         super::versions::add_defaults(what, git_ref, &mut with);
         // The published artifact actions up to version 3 need a service that nodes do not have.
         let late = (version != 3 && built_in::may_fall_short(what, &with))
             .then(|| LateAction::Published { uses: name.to_owned() });
         return Some((Action::Native { what, with, version: version.into() }, late));
     }
+    if NEED_GITHUB.iter().any(|start| known.to_ascii_lowercase().starts_with(start)) {
+        c.warn(action.at, "this action works only in runs on GitHub; see docs/move-from-github.md");
+    }
     Some((published(action, inputs(with), unfolding, c)?, None))
+}
+
+/// Warns of an unknown input. The action still gets it, as on GitHub.
+fn check_inputs(given: &Variables, known: &[&str], at: At, c: &mut Complaints) {
+    let is_unknown =
+        |name: &str| !name.is_empty() && known.iter().all(|known| !known.eq_ignore_ascii_case(name));
+    if let Some((name, _)) = given.iter().find(|(name, _)| is_unknown(name)) {
+        let hint = nearest(known.iter().copied(), name).map(|near| format!(". Did you mean {near:?}?"));
+        c.warn(at, format!("the action has no input {:?}{}", cut(name), hint.unwrap_or_default()));
+    }
 }
 
 /// The commit's action is only what the step expects to find in the workspace.
@@ -232,13 +250,7 @@ pub(super) fn unfold(
     let is_container = matches!(&read.runs, Runs::Program { runtime: Runtime::Container { .. }, .. });
     let built_in = ["args", "entrypoint"].into_iter().filter(|_| is_container);
     let known: Vec<_> = read.inputs.iter().map(|input| input.name.as_str()).chain(built_in).collect();
-    let is_unknown =
-        |name: &str| !name.is_empty() && known.iter().all(|known| !known.eq_ignore_ascii_case(name));
-    // The action still gets it, as on GitHub.
-    if let Some((name, _)) = given.iter().find(|(name, _)| is_unknown(name)) {
-        let hint = nearest(known.iter().copied(), name).map(|near| format!(". Did you mean {near:?}?"));
-        c.warn(action.at, format!("the action has no input {:?}{}", cut(name), hint.unwrap_or_default()));
-    }
+    check_inputs(&given, &known, action.at, c);
     let inputs = taken(&read.inputs, given);
     let (read, outputs) = match &read.runs {
         Runs::Steps { steps, outputs } => (steps, outputs.clone()),

@@ -102,7 +102,7 @@ fn verdict(asked: &Asked<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
     let library = Library::new(&files);
     let used = Used::new(&library);
     let source = used.source_of(path);
-    let mut builder = Builder::new(path, used, mint);
+    let mut builder = Builder::new(path, used, mint, &asked.facts.labels);
     let place = Place {
         path,
         bytes: &bytes,

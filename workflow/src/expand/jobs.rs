@@ -2,7 +2,7 @@
 //! Matrices and called workflows become groups. Jobs that depend on how other jobs end stay undecided.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -57,6 +57,8 @@ pub(super) struct Builder<'a> {
     path: &'a str,
     files: Used<'a>,
     mint: &'a dyn Mint,
+    /// See [`crate::contexts::Facts::labels`].
+    labels: &'a BTreeSet<String>,
     jobs: Vec<NewJob>,
     keys: HashSet<String>,
     specs: Vec<SpecBytes>,
@@ -71,6 +73,12 @@ pub(super) struct Builder<'a> {
     called: HashMap<String, Rc<Result<Workflow, String>>>,
 }
 
+/// A label as the nodes spell it. GitHub ignores its case, and the queue does not.
+fn spelled<'a>(label: &'a str, known: &'a BTreeSet<String>) -> &'a str {
+    let found = known.get(label).or_else(|| known.iter().find(|known| known.eq_ignore_ascii_case(label)));
+    found.map_or(label, String::as_str)
+}
+
 /// A job with steps, whose expressions are still text.
 struct ConvertedJob {
     /// Has the timeout written in the file. Jobs of a matrix may have a different one.
@@ -81,11 +89,17 @@ struct ConvertedJob {
 }
 
 impl<'a> Builder<'a> {
-    pub(super) fn new(path: &'a str, files: Used<'a>, mint: &'a dyn Mint) -> Self {
+    pub(super) fn new(
+        path: &'a str,
+        files: Used<'a>,
+        mint: &'a dyn Mint,
+        labels: &'a BTreeSet<String>,
+    ) -> Self {
         Self {
             path,
             files,
             mint,
+            labels,
             jobs: Vec::new(),
             keys: HashSet::new(),
             specs: Vec::new(),
@@ -296,7 +310,7 @@ impl<'a> Builder<'a> {
         };
         converted.places.borrow_mut().insert(limit, spec);
         let new = &mut self.jobs[index];
-        new.labels = variant.labels.iter().cloned().collect();
+        new.labels = variant.labels.iter().map(|label| spelled(label, self.labels)).collect();
         (new.resources, new.priority) = (converted.extension.resources, converted.extension.priority);
         (new.retry, new.spread, new.environment) =
             (converted.extension.retry, converted.extension.spread, environment);

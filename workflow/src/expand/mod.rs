@@ -283,7 +283,7 @@ fn new_run(
     let title = title.trim().lines().next().unwrap_or(&occasion.event.title).to_owned();
     let concurrency =
         workflow.concurrency.as_ref().map(|one| concurrency(one, &known)).transpose().map_err(at)?;
-    let mut builder = Builder::new(path, files, mint);
+    let mut builder = Builder::new(path, files, mint, &facts.labels);
     builder.workflow(&jobs::Place {
         path,
         bytes,

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Blob, CacheEntry, Command, RepoId, Timestamp};
+use domain::{Blob, CacheEntry, Command, Native, RepoId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::inputs::known;
@@ -18,8 +18,6 @@ use storage::caches::{self, Kept, Paths, Places, Root, key};
 
 /// Timeout for telling the cluster about a cache.
 const TOLD_WITHIN: Duration = Duration::from_secs(60);
-/// Inputs without effect.
-const IGNORED: [&str; 3] = ["upload-chunk-size", "enablecrossosarchive", "save-always"];
 
 /// State for the end of the job.
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,7 +47,7 @@ pub(super) async fn restore(ctx: &NativeContext, with: &Inputs) -> Result<Native
 
 /// `actions/cache/save`.
 pub(super) async fn save(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone, String> {
-    let inputs = known(ctx, "actions/cache/save", with, &["key", "path"], &IGNORED).await;
+    let inputs = known(ctx, Native::CacheSave, with).await;
     keep_or_warn(ctx, inputs.get("key"), inputs.get("path")).await
 }
 
@@ -74,8 +72,7 @@ fn repo_of(ctx: &NativeContext) -> Result<RepoId, String> {
 
 /// Restores a cache if there is one. The flag says whether the first key matched exactly.
 async fn find(ctx: &NativeContext, with: &Inputs) -> Result<(NativeDone, bool), String> {
-    let all = ["key", "path", "restore-keys", "lookup-only", "fail-on-cache-miss"];
-    let inputs = known(ctx, "actions/cache", with, &all, &IGNORED).await;
+    let inputs = known(ctx, Native::Cache, with).await;
     let (lookup_only, must) = (inputs.is_true("lookup-only"), inputs.is_true("fail-on-cache-miss"));
     let keys = key::all(inputs.get("key"), inputs.get("restore-keys")).map_err(|e| e.to_string())?;
     let paths = match Paths::parse(inputs.get("path"), &ctx.workspace.path) {

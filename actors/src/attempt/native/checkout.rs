@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use domain::{Merge, Repo};
+use domain::{Merge, Native, Repo};
 use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
 
@@ -23,33 +23,6 @@ use workflow::Remote;
 
 /// The container's path of the mirror's objects, which checkouts share.
 pub(in crate::attempt) const OBJECTS: &str = "/troupe-objects";
-
-const INPUTS: [&str; 15] = [
-    "repository",
-    "ref",
-    "token",
-    "ssh-key",
-    "ssh-known-hosts",
-    "ssh-user",
-    "persist-credentials",
-    "path",
-    "clean",
-    "sparse-checkout",
-    "sparse-checkout-cone-mode",
-    "fetch-depth",
-    "fetch-tags",
-    "lfs",
-    "submodules",
-];
-/// Inputs without effect.
-const IGNORED: [&str; 6] = [
-    "allow-unsafe-pr-checkout",
-    "ssh-strict",
-    "set-safe-directory",
-    "github-server-url",
-    "show-progress",
-    "filter",
-];
 
 /// Maximum number of lines in `sparse-checkout`.
 const MAX_PATTERNS: usize = 1000;
@@ -163,7 +136,7 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     let (id, repo) =
         ctx.repo.as_ref().ok_or("there is no repository to check out: this run belongs to none")?;
     let named = ctx.env.iter().rev().find(|(name, _)| name == "GITHUB_REPOSITORY");
-    let inputs = known(ctx, "actions/checkout", with, &INPUTS, &IGNORED).await;
+    let inputs = known(ctx, Native::Checkout, with).await;
     let mut wanted = Wanted::of(&inputs, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
     wanted.path = below(&ctx.workspace.path, &wanted.path)?;
     if !wanted.repository.is_empty() {
@@ -300,7 +273,12 @@ async fn other(ctx: &NativeContext, wanted: Wanted) -> Result<NativeDone, String
     let repository = ActionRepository { url: url.clone(), trust: Trust::Registered };
     let brought =
         ctx.parts.mirrors.bring_other(&repository, &wanted.git_ref, wanted.depth != 1 || wanted.tags);
-    let (mirror, Point { git_ref, commit }) = brought.await.map_err(|e| e.to_string())?;
+    let (mirror, Point { git_ref, commit }) = brought.await.map_err(|error| match error {
+        sources::Error::NoSuchCommit { .. } if wanted.credentials == Credentials::default() => {
+            format!("{error}; a private repository needs `token` or `ssh-key`")
+        }
+        error => error.to_string(),
+    })?;
     let owner = owner(ctx).await?;
     let Pushing { origin, config } = wanted.persisted().prepare(ctx, &url, owner).await?;
     let outputs = [("ref", &wanted.git_ref), ("commit", &commit)];

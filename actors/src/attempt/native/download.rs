@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::RunId;
+use domain::{Native, RunId};
 use futures::TryStreamExt;
 use storage::artifacts::catalog::{self, Listed};
 use storage::artifacts::{Layout, NamePattern, Reader, named, write_file};
@@ -21,15 +21,14 @@ use super::inside::Inside;
 use super::upload::{ADDS_TO_ARTIFACTS, whole_name};
 use super::{Inputs, NativeContext, NativeDone};
 
-const INPUTS: [&str; 8] =
-    ["name", "artifact-ids", "path", "pattern", "merge-multiple", "repository", "run-id", "github-token"];
-/// Inputs without effect: digests are always verified, and only the published action keeps zip files.
-const IGNORED: [&str; 2] = ["digest-mismatch", "skip-decompress"];
 /// The init creates this file in the container, as the job's user.
 const SPOOL: &str = "/troupe/spool";
 
 pub(super) async fn run(ctx: &NativeContext, version: u16, with: &Inputs) -> Result<NativeDone, String> {
-    let inputs = known(ctx, "actions/download-artifact", with, &INPUTS, &IGNORED).await;
+    let inputs = known(ctx, Native::DownloadArtifact, with).await;
+    if !inputs.has("github-token") && !is_own(ctx, &inputs, ("run-id", "GITHUB_RUN_ID")) {
+        ctx.lines.warn("run-id is ignored without github-token; add that to download from another run").await;
+    }
     let merge = flag("merge-multiple", inputs.get("merge-multiple"))?;
     let (layout, inside) = layout_for(ctx, inputs.get("path")).await?;
     let to = layout.destination(inputs.get("path")).map_err(|e| e.to_string())?;
@@ -63,19 +62,20 @@ pub(super) async fn run(ctx: &NativeContext, version: u16, with: &Inputs) -> Res
     Ok(NativeDone { outputs, ..NativeDone::default() })
 }
 
+/// Whether an input is empty or has the value of a variable.
+fn is_own(ctx: &NativeContext, inputs: &Known, (input, variable): (&str, &str)) -> bool {
+    let own = ctx.env.iter().rfind(|(name, _)| name == variable);
+    inputs.get(input).is_empty() || own.is_some_and(|(_, own)| own.eq_ignore_ascii_case(inputs.get(input)))
+}
+
 /// The run that `run-id` names, unless it is this one. As on GitHub, that needs `github-token`. The token itself may
 /// be empty here.
 fn other_run(ctx: &NativeContext, inputs: &Known) -> Result<Option<RunId>, String> {
-    let is_own = |input, variable: &str| {
-        let own = ctx.env.iter().rfind(|(name, _)| name == variable);
-        inputs.get(input).is_empty()
-            || own.is_some_and(|(_, own)| own.eq_ignore_ascii_case(inputs.get(input)))
-    };
     if !inputs.has("github-token") {
         return Ok(None);
-    } else if !is_own("repository", "GITHUB_REPOSITORY") {
+    } else if !is_own(ctx, inputs, ("repository", "GITHUB_REPOSITORY")) {
         return Err("repository: only artifacts of the run's own repository can be downloaded".to_owned());
-    } else if is_own("run-id", "GITHUB_RUN_ID") {
+    } else if is_own(ctx, inputs, ("run-id", "GITHUB_RUN_ID")) {
         return Ok(None);
     } else if ctx.event.from_fork && ctx.event.cause.is_none() {
         return Err("run-id: a run for a fork can download only its own artifacts".to_owned());

@@ -1,5 +1,7 @@
 //! Checks the inputs of actions by name.
 
+use domain::Native;
+
 use super::{Inputs, NativeContext};
 
 /// Known inputs by lower-case name.
@@ -22,14 +24,10 @@ impl Known {
     }
 }
 
-/// Returns the `known` inputs. Reports the `ignored` ones in the log, and warns of all others.
-pub(super) async fn known(
-    ctx: &NativeContext,
-    action: &str,
-    with: &Inputs,
-    known: &[&str],
-    ignored: &[&str],
-) -> Known {
+/// Returns the inputs that an action uses. Names those without effect in the log, and warns of all others.
+pub(super) async fn known(ctx: &NativeContext, what: Native, with: &Inputs) -> Known {
+    let (action, (known, ignored)) = (what.as_str(), workflow::input_names(what));
+    let [known, ignored] = [known, ignored].map(|names| Vec::from_iter(names.split(' ')));
     let (mut found, mut told) = (Vec::new(), Vec::new());
     for (name, value) in with {
         let small = name.to_ascii_lowercase();

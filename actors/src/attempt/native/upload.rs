@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use domain::Artifact;
+use domain::{Artifact, Native};
 use storage::artifacts::catalog::Listed;
 use storage::artifacts::{Error, Selection, Stage, Take, View, named};
 use tokio::task::spawn_blocking;
@@ -14,15 +14,11 @@ use super::artifacts::{Upload, UploadError, layout_for};
 use super::inputs::{flag, known};
 use super::{Inputs, NativeContext, NativeDone};
 
-const INPUTS: [&str; 7] =
-    ["name", "path", "if-no-files-found", "retention-days", "overwrite", "include-hidden-files", "archive"];
-/// Inputs without effect: each block is compressed if that makes it smaller.
-const IGNORED: [&str; 1] = ["compression-level"];
 /// Up to this version, a second upload with the same name adds its files.
 pub(super) const ADDS_TO_ARTIFACTS: u16 = 3;
 
 pub(super) async fn run(ctx: &NativeContext, version: u16, with: &Inputs) -> Result<NativeDone, String> {
-    let inputs = known(ctx, "actions/upload-artifact", with, &INPUTS, &IGNORED).await;
+    let inputs = known(ctx, Native::UploadArtifact, with).await;
     let mut upload = Upload {
         parts: Arc::clone(&ctx.parts),
         attempt: ctx.attempt,

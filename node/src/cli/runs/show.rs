@@ -66,7 +66,8 @@ fn describe(run: &RunView, addr: &str) -> Result<(), Failure> {
         let shown = parts.iter().filter(|(_, text)| !text.is_empty());
         shown.map(|(before, text)| format!("{before}{text}")).collect::<String>()
     };
-    let merged = run.merge_commit.as_ref().map(|merge| format!(", merged as {}", short_commit(merge)));
+    let merged =
+        run.merge_commit.as_ref().map(|merge| format!(", built as the merge {}", short_commit(merge)));
     let commit = format!("{}{}", short_commit(&run.commit), merged.unwrap_or_default());
     table::fields(&[
         ("run", run.id.clone()),

@@ -14,7 +14,10 @@ const NO_LINES: std::ops::Range<u64> = 1..1;
 
 impl Log<'_> {
     pub(super) fn section(&self, step: usize) -> Option<&Section> {
-        self.outline.sections.iter().find(|section| section.step.map(usize::from) == Some(step))
+        // A step that waits has one section before the output of the background steps, and one after it.
+        let mut all =
+            self.outline.sections.iter().filter(|section| section.step.map(usize::from) == Some(step));
+        all.clone().find(|section| !section.lines.is_empty()).or_else(|| all.next_back())
     }
 
     /// The section in which the attempt failed, and the line that most likely says why. None if it has no lines.
@@ -41,23 +44,30 @@ impl Log<'_> {
     /// The sections of the log, and then the steps that have not begun.
     pub(super) fn steps(&self) -> Vec<Step> {
         let sections = &self.outline.sections;
-        let begun = sections.iter().enumerate().map(|(at, section)| match section.step {
-            Some(step) => Step { lines: section.lines.clone(), ..self.step(step.into()) },
-            None => Step {
-                id: format!("from-{}", section.lines.start),
-                name: match at {
-                    0 => "Set up job",
-                    _ if at + 1 == sections.len() => "Complete job",
-                    _ => "Between steps",
+        let is_repeated = |section: &Section| {
+            let shown = section.step.and_then(|step| self.section(step.into()));
+            section.lines.is_empty() && shown.is_some_and(|shown| !std::ptr::eq(shown, section))
+        };
+        let begun =
+            sections.iter().enumerate().filter(|(_, section)| !is_repeated(section)).map(|(at, section)| {
+                match section.step {
+                    Some(step) => Step { lines: section.lines.clone(), ..self.step(step.into()) },
+                    None => Step {
+                        id: format!("from-{}", section.lines.start),
+                        name: match at {
+                            0 => "Set up job",
+                            _ if at + 1 == sections.len() => "Complete job",
+                            _ => "Between steps",
+                        }
+                        .to_owned(),
+                        status: None,
+                        ending: String::new(),
+                        duration: String::new(),
+                        lines: section.lines.clone(),
+                        is_open: false,
+                    },
                 }
-                .to_owned(),
-                status: None,
-                ending: String::new(),
-                duration: String::new(),
-                lines: section.lines.clone(),
-                is_open: false,
-            },
-        });
+            });
         let others = (0..self.specs.len()).filter(|step| self.section(*step).is_none());
         begun.chain(others.map(|step| self.step(step))).collect()
     }

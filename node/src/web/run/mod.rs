@@ -119,7 +119,7 @@ impl RunPage<'_> {
                 @if !run.event.git_ref.is_empty() { (fact("Branch or tag", html! { span.tag { (short_ref(&run.event.git_ref)) } })) }
                 @if let Some(source) = &self.source { (fact("Commit", html! { a href=(source.commit) { (commit) } })) }
                 @else if !run.event.commit.is_empty() { (fact("Commit", commit)) }
-                @if let Some(merge) = &*run.event.merge { (fact("Merged as", html! { code { (short_commit(&merge.commit)) } })) }
+                @if let Some(merge) = &*run.event.merge { (fact("Built merge", html! { code { (short_commit(&merge.commit)) } })) }
                 (fact("Started", visit.time(run.created_at.0)))
                 (fact("Duration", visit.elapsed(run.created_at, run.finished_at)))
                 @if let Some(by) = &self.view.approved_by { (fact("Approved by", person(state, by))) }
