@@ -28,7 +28,7 @@ const LABELS: [&str; 7] =
 const ARM_LABELS: [&str; 3] = ["ubuntu-26.04-arm", "ubuntu-24.04-arm", "ubuntu-22.04-arm"];
 /// Time limit for the node to stop.
 const ENDING: Duration = Duration::from_secs(5);
-/// Time limit for removing what is left.
+/// Time limit for removing what is left at the engine, and for further tries.
 const LAST: Duration = Duration::from_secs(10);
 /// Wait between two tries to remove it.
 const BETWEEN: Duration = Duration::from_millis(100);
@@ -177,12 +177,13 @@ impl Leftovers {
         let end = Instant::now() + LAST;
         let mut looks = 0;
         loop {
-            let tried = tokio::time::timeout_at(end, self.try_to_remove(&mut looks)).await;
-            let why = match tried {
-                Ok(Ok(())) => return Ok(()),
-                Ok(Err(why)) => why,
-                Err(_) => format!("timed out after {} s", LAST.as_secs()),
+            let tried = match tokio::time::timeout_at(end, self.clear_engine(&mut looks)).await {
+                // The directory goes last, because a later run finds the rest by it. A large build takes long to delete.
+                Ok(Ok(())) => self.remove_directory().await,
+                Ok(failed) => failed,
+                Err(_) => Err(format!("timed out after {} s", LAST.as_secs())),
             };
+            let Err(why) = tried else { return Ok(()) };
             if Instant::now() + BETWEEN >= end {
                 return Err(Error::Left { node: self.node, dir: self.dir.clone(), why });
             }
@@ -190,9 +191,8 @@ impl Leftovers {
         }
     }
 
-    /// Removes the directory last, because a later run finds the rest by it. `looks` counts the checks in a
-    /// row that found nothing at the engine.
-    async fn try_to_remove(&self, looks: &mut u32) -> Result<(), String> {
+    /// `looks` counts the checks in a row that found nothing.
+    async fn clear_engine(&self, looks: &mut u32) -> Result<(), String> {
         while let (Some(engine), true) = (&self.engine, *looks < LOOKS) {
             if *looks > 0 {
                 tokio::time::sleep(BETWEEN).await;
@@ -204,6 +204,10 @@ impl Leftovers {
             }
             *looks += 1;
         }
+        Ok(())
+    }
+
+    async fn remove_directory(&self) -> Result<(), String> {
         let dir = self.dir.clone();
         // Jobs can leave directories that are very deep or without permissions, which std cannot remove.
         let removed = tokio::task::spawn_blocking(move || remove_tree(&dir));
