@@ -33,7 +33,7 @@ pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Resu
     if let Err(refused) = forward::to_node(control) {
         eprintln!("troupe-init: {refused}");
     }
-    let mut child = match Command::new(&program).args(argv).process_group(0).spawn() {
+    let mut child = match sys::spawn_and_forward_term(Command::new(&program).args(argv).process_group(0)) {
         Ok(child) => child,
         Err(error) => {
             eprintln!("troupe-init: cannot run {}: {error}", program.display());
@@ -41,7 +41,6 @@ pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Resu
         }
     };
     let group = child.id();
-    sys::term_goes_to(group);
     let (ended, end) = mpsc::channel::<io::Result<ExitStatus>>();
     thread::spawn(move || ended.send(child.wait()));
     loop {

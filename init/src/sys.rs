@@ -2,6 +2,7 @@
 #![allow(unsafe_code)] // A crate for a few calls would end the rule that init is compiled by plain rustc.
 
 use std::io;
+use std::process::{Child, Command};
 use std::sync::atomic::{AtomicI32, Ordering};
 
 pub const TERM: i32 = 15;
@@ -33,19 +34,30 @@ pub fn term_cancels(control: i32) {
     unsafe { signal(TERM, handler as usize) };
 }
 
-static COMMAND: AtomicI32 = AtomicI32::new(-1);
+/// The id of a guard's command, or one of the two values below while it starts.
+static COMMAND: AtomicI32 = AtomicI32::new(STARTING);
+const STARTING: i32 = 0;
+const TERM_IS_PENDING: i32 = -1;
 
 extern "C" fn on_term_of_a_guard(which: i32) {
-    // SAFETY: kill is async-signal-safe. A command that was reaped a moment ago ends this process, too.
-    unsafe { kill(COMMAND.load(Ordering::Relaxed), which) };
+    if let Err(pid @ 1..) =
+        COMMAND.compare_exchange(STARTING, TERM_IS_PENDING, Ordering::SeqCst, Ordering::SeqCst)
+    {
+        // SAFETY: kill is async-signal-safe. A command that was reaped a moment ago ends this process, too.
+        unsafe { kill(pid, which) };
+    }
 }
 
-/// Forwards SIGTERM to this process.
-pub fn term_goes_to(pid: u32) {
-    COMMAND.store(pid as i32, Ordering::Relaxed);
+/// Starts a command and forwards SIGTERM to it, also one that arrives while it starts.
+pub fn spawn_and_forward_term(command: &mut Command) -> io::Result<Child> {
     let handler: extern "C" fn(i32) = on_term_of_a_guard;
     // SAFETY: the handler does nothing that is not async-signal-safe.
     unsafe { signal(TERM, handler as usize) };
+    let child = command.spawn()?;
+    if COMMAND.swap(child.id() as i32, Ordering::SeqCst) == TERM_IS_PENDING {
+        on_term_of_a_guard(TERM);
+    }
+    Ok(child)
 }
 
 /// Milliseconds since boot, including time in suspend. None if the system cannot tell.
