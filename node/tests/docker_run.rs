@@ -400,8 +400,10 @@ fn only_the_job_that_asks_gets_a_device_and_a_missing_gpu_fails_its_job() {
     let done = done(run(&there, &["--config", "node.toml", "--json"]));
     let expected = [("asks", "succeeded"), ("plain", "succeeded"), ("gpu", "failed")];
     assert_eq!(outcomes(&view(&done)), expected, "{}", done.stderr);
-    let has_cause =
-        |line: &str| line.contains("refused to give the job its devices") && line.contains("nvidia");
+    let causes = ["nvidia", "Podman's Docker API ignores drivers"];
+    let has_cause = |line: &str| {
+        line.contains("give the job its devices") && causes.iter().any(|cause| line.contains(cause))
+    };
     assert!(done.stderr.lines().any(has_cause), "{}", done.stderr);
     assert_nothing_left(&view(&done));
 }
