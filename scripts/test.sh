@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all tests. Needs only the base system and Rust.
+# Runs all tests except those of scripts/test-long.sh. Needs only the base system and Rust.
 #
 #   scripts/test.sh [arguments for cargo nextest run]...      e.g. scripts/test.sh -E 'package(forge)'
 #
