@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use addresses::Trust;
-use domain::{ActionSource, ClusterState, Event, is_same_source, settings};
+use domain::{ActionSource, ClusterState, Event, RepoName, is_same_source, settings};
 use runtimes::Runtimes;
 use sources::{ActionRepository, CloneUrl, Mirrors, is_commit_id};
 use workflow::Remote;
@@ -45,13 +45,9 @@ impl Published {
     }
 }
 
-/// The private repositories whose actions a run may use: their URLs with credentials. None for a run for a fork, whose
-/// author could read them in the log.
-pub fn shared(state: &ClusterState, mirrors: &Mirrors, event: &Event) -> Vec<CloneUrl> {
-    if event.from_fork {
-        return Vec::new();
-    }
-    let sharing = state.repos.iter().filter(|(_, repo)| *repo.shares_actions);
+/// The private repositories whose actions a run of `user` may use: their URLs with credentials.
+pub fn shared(state: &ClusterState, mirrors: &Mirrors, user: &RepoName, event: &Event) -> Vec<CloneUrl> {
+    let sharing = state.repos.iter().filter(|(_, repo)| repo.shares_actions_with(user, event));
     sharing.filter_map(|(_, repo)| mirrors.url_of(repo).ok()).collect()
 }
 

@@ -1,11 +1,10 @@
-//! Opens the secrets of repositories and selects those that a job gets. Jobs with commits from a fork get
-//! none, because their authors may not push to the repository.
+//! Opens the secrets of repositories and selects those that a job gets.
 //!
 //! Must not depend on how steps receive secrets, or how secrets are masked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{CloneAs, ClusterState, Event, JobId, Repo, RepoId, Sealed, Target};
+use domain::{CloneAs, ClusterState, Event, JobId, Repo, RepoId, Resource, Sealed, SecretLimits, Target};
 
 use vault::{Purpose, Unopened, Vault};
 
@@ -26,26 +25,13 @@ pub enum Unavailable {
 /// Secrets by name: the value of each, or why it could not be opened.
 pub type Opened = BTreeMap<String, Result<String, Unavailable>>;
 
-/// The secrets for a job of this event. None for commits from a fork, or if the repository is gone.
-#[must_use]
-pub fn secrets(vault: &Vault, state: &ClusterState, repo: RepoId, event: &Event) -> Opened {
-    let Some(record) = state.repos.get(&repo).filter(|_| !event.from_fork) else {
-        return Opened::new();
-    };
-    let of = record.name.as_str();
-    let open = |(name, sealed): (&str, &Sealed)| {
-        let value = vault.open(of, Purpose::Jobs(name), &sealed.0);
-        let unavailable = |source| Unavailable::Sealed { name: name.to_owned(), repo: of.to_owned(), source };
-        (name.to_owned(), value.map_err(unavailable))
-    };
-    state.secrets_of(repo).map(open).collect()
-}
-
 #[derive(Debug, Clone, Default)]
 pub struct JobSecrets {
     pub repository: Opened,
     /// Secrets of the environment that the job is approved for.
     pub environment: Opened,
+    /// Names of the secrets whose limits exclude the run.
+    pub excluded: BTreeSet<String>,
 }
 
 impl JobSecrets {
@@ -56,6 +42,53 @@ impl JobSecrets {
         all.extend(self.environment.clone());
         all
     }
+
+    /// The secrets for a job of this event, workflow file and environment. None if the repository is gone.
+    #[must_use]
+    pub fn open(
+        vault: &Vault,
+        state: &ClusterState,
+        repo: RepoId,
+        (event, path): (&Event, &str),
+        environment: Option<&str>,
+    ) -> Self {
+        let mut found = Self::default();
+        let Some(record) = state.repos.get(&repo).filter(|_| event.may_use(Resource::Secrets)) else {
+            return found;
+        };
+        let environment = environment.map(str::to_lowercase);
+        let of_repository = state.secrets_of(repo).map(|secret| (None, secret));
+        let of_environment = environment.iter().flat_map(|name| {
+            state.secrets_of_environment(repo, name).map(move |secret| (Some(name.as_str()), secret))
+        });
+        for (environment, (name, sealed)) in of_repository.chain(of_environment) {
+            if state
+                .limits_of_secret(repo, environment, name)
+                .is_some_and(|limits| !admits(limits, event, path))
+            {
+                // A secret of the environment hides that of the repository even then.
+                found.repository.remove(name);
+                found.excluded.insert(name.to_owned());
+                continue;
+            }
+            found.excluded.remove(name);
+            let (purpose, opened) = match environment {
+                None => (Purpose::Jobs(name), &mut found.repository),
+                Some(environment) => (Purpose::Environment(environment, name), &mut found.environment),
+            };
+            let of = record.name.as_str();
+            let unavailable =
+                |source| Unavailable::Sealed { name: name.to_owned(), repo: of.to_owned(), source };
+            opened.insert(name.to_owned(), vault.open(of, purpose, &sealed.0).map_err(unavailable));
+        }
+        found
+    }
+}
+
+fn admits(SecretLimits { refs, events, workflows }: &SecretLimits, event: &Event, path: &str) -> bool {
+    event.is_on(refs)
+        && (events.is_empty() || events.contains(&event.kind))
+        && (workflows.is_empty() || workflows.iter().any(|wanted| workflow::is_at(path, wanted)))
 }
 
 #[must_use]
@@ -65,19 +98,8 @@ pub fn of_job(
     (repo, job): (RepoId, JobId),
     event: &Event,
 ) -> JobSecrets {
-    let repository = secrets(vault, state, repo, event);
-    let of = state.repos.get(&repo).filter(|_| !event.from_fork).map(|record| record.name.as_str());
-    let Some((of, environment)) = of.zip(state.granted_environment(job)) else {
-        return JobSecrets { repository, environment: Opened::new() };
-    };
-    let environment = environment.to_lowercase();
-    let open = |(name, sealed): (&str, &Sealed)| {
-        let value = vault.open(of, Purpose::Environment(&environment, name), &sealed.0);
-        let unavailable = |source| Unavailable::Sealed { name: name.to_owned(), repo: of.to_owned(), source };
-        (name.to_owned(), value.map_err(unavailable))
-    };
-    let environment = state.secrets_of_environment(repo, &environment).map(open).collect();
-    JobSecrets { repository, environment }
+    let path = state.runs.get(&job.run).map_or("", |run| &run.path);
+    JobSecrets::open(vault, state, repo, (event, path), state.granted_environment(job))
 }
 
 /// A secret as it is stored: sealed.
@@ -141,6 +163,10 @@ mod tests {
 
     type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
+    fn secrets(vault: &Vault, state: &ClusterState, repo: RepoId, event: &Event) -> Opened {
+        JobSecrets::open(vault, state, repo, (event, "ci.yml"), None).repository
+    }
+
     fn vault(key: &str) -> Result<Vault> {
         let file = tempfile::NamedTempFile::new()?;
         fs::write(file.path(), key.repeat(64))?;
@@ -169,6 +195,8 @@ mod tests {
                 public_badges: false.into(),
                 over: None,
                 checks: Default::default(),
+                trust: Default::default(),
+                renamed: false.into(),
             };
             assert!(matches!(apply(put), Reply::Repo { .. }));
         }

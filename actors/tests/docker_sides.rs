@@ -249,9 +249,8 @@ async fn fork_run_gets_no_volumes_of_the_repository() {
     let (finished, log) = pair.alone(push(MAIN), 0, job.clone()).await;
     assert_eq!((finished.outcome, log.as_str()), (Outcome::Succeeded, "x\n"), "{}", finished.reason);
     let fork = Event { from_fork: true, ..push(MAIN) };
-    let (finished, _) = pair.alone(fork, 0, job).await;
-    assert_eq!(finished.outcome, Outcome::Failed);
-    assert!(finished.reason.contains("started from a fork"), "{}", finished.reason);
+    let (_, log) = pair.alone(fork, 0, JobSpec { steps: vec![run("touch /data/y; ls /data")], ..job }).await;
+    assert_eq!(log, "volume data is empty and ends with the job: this run's trust level is too low\ny\n");
 }
 
 #[tokio::test]

@@ -20,3 +20,4 @@ mod sides;
 mod store_node;
 mod supervisor;
 mod support;
+mod trust;

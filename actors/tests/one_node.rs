@@ -377,6 +377,8 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
         public_badges: false.into(),
         over: None,
         checks: Default::default(),
+        trust: Default::default(),
+        renamed: false.into(),
     });
     let event = Event {
         kind: EventKind::Push,

@@ -120,6 +120,8 @@ impl World {
             public_badges: false.into(),
             over: None,
             checks: checks.into(),
+            trust: Default::default(),
+            renamed: false.into(),
         };
         assert!(matches!(self.copy.apply(put), Reply::Repo { .. }));
     }
@@ -169,6 +171,7 @@ impl World {
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),
+            verified: None.into(),
         };
         assert_eq!(self.copy.apply(expand), Reply::Done);
     }
@@ -359,6 +362,8 @@ async fn undecryptable_token_is_retried_and_never_sent() {
         public_badges: false.into(),
         over: None,
         checks: Default::default(),
+        trust: Default::default(),
+        renamed: false.into(),
     });
     let sealed = world.push(1, 1, true);
     // The status of another repository is sent in the meantime.

@@ -163,6 +163,10 @@ fn register(node: &Node, server: &GitServer) {
 }
 
 fn register_with(node: &Node, clone_url: String, checks: domain::Checks) {
+    register_trusting(node, clone_url, checks, domain::TrustSettings::default());
+}
+
+fn register_trusting(node: &Node, clone_url: String, checks: domain::Checks, trust: domain::TrustSettings) {
     node.copy.apply(Command::PutRepo {
         id: REPO,
         name: "team/demo".parse().unwrap(),
@@ -176,6 +180,8 @@ fn register_with(node: &Node, clone_url: String, checks: domain::Checks) {
         public_badges: false.into(),
         over: None,
         checks: checks.into(),
+        trust: trust.into(),
+        renamed: false.into(),
     });
 }
 

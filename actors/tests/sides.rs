@@ -72,7 +72,7 @@ async fn artifact_of_another_run_is_downloaded_but_not_for_a_fork() {
     let (finished, log) = pair.alone(push(MAIN), 1, take.clone()).await;
     assert!(finished.outcome == Outcome::Succeeded && log.ends_with("93\n"), "{} {log}", finished.reason);
     let (finished, _) = pair.alone(domain::Event { from_fork: true, ..push(MAIN) }, 1, take).await;
-    assert!(finished.reason.contains("a run for a fork can download only its own"), "{}", finished.reason);
+    assert!(finished.reason.contains("can download only its own"), "{}", finished.reason);
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use bytes::Bytes;
-use domain::{AttemptId, Fence, RepoId, Resources};
+use domain::{AttemptId, Fence, RepoId, Resources, VolumeScope};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
@@ -78,7 +78,29 @@ pub struct Volume {
 /// Paths in a container that belong to the node or the engine.
 const TAKEN: [&str; 6] = ["/troupe", "/troupe-init", "/troupe-objects", "/proc", "/sys", "/dev"];
 
+/// How the names of the node's own volumes begin.
+const RESERVED: &str = "troupe.";
+
 impl Volume {
+    /// The volume for installed tools at `path`. `image` is the id of the image that fills it.
+    #[must_use]
+    pub fn for_tools(repo: RepoId, slot: u16, image: &str, path: &str) -> Self {
+        let name = format!("{RESERVED}tools-{slot}-{:.12}", image.trim_start_matches("sha256:"));
+        Self { name: Some((repo, name)), path: path.to_owned(), read_only: false }
+    }
+
+    /// The volume that a job of this scope gets for the one that it has named.
+    #[must_use]
+    pub fn within(self, scope: VolumeScope) -> Self {
+        let name = self.name.and_then(|(repo, name)| match scope {
+            VolumeScope::Job => None,
+            // Before release 0.3, every branch could write to the volumes with the plain names.
+            VolumeScope::Branches => Some((repo, name)),
+            VolumeScope::ProtectedRefs => Some((repo, format!("{RESERVED}protected-{name}"))),
+        });
+        Self { name, ..self }
+    }
+
     /// Reads `name:/path`, `name:/path:ro` and `/path`.
     ///
     /// # Errors
@@ -112,6 +134,9 @@ impl Volume {
         if name.is_some_and(|name| name.is_empty() || name.len() > 100 || !name.bytes().all(fine)) {
             return Err(refused("a volume's name has 1 to 100 letters, digits, '-', '_' and '.'"));
         }
+        if name.is_some_and(|name| name.starts_with(RESERVED)) {
+            return Err(refused("names that begin with `troupe.` belong to the node; choose another"));
+        }
         let plain = path.split('/').skip(1).all(|part| !matches!(part, "" | "." | ".."));
         if !path.starts_with('/') || !plain || path.contains(char::is_control) {
             return Err(refused("the path is not absolute and plain, as in data:/var/lib/data"));
@@ -125,9 +150,7 @@ impl Volume {
             (None, _) => None,
             (Some(name), Some(repo)) => Some((repo, name.to_owned())),
             (Some(_), None) => {
-                return Err(refused(
-                    "named volumes belong to a repository, but this job has none or was started from a fork",
-                ));
+                return Err(refused("named volumes belong to a repository, but this job has none"));
             }
         };
         Ok(Self { name, path: path.to_owned(), read_only })
@@ -360,13 +383,14 @@ mod tests {
             ("data:/x:rshared", "neither ro nor rw"),
             ("data:/x:ro:z", "more parts"),
             (":/x", "1 to 100"),
+            ("troupe.tools-0:/x", "belong to the node"),
             ("", "not absolute"),
         ] {
             let error = Volume::parse(text, repo).err().map(|e| e.to_string()).unwrap_or_default();
             assert!(error.contains(words), "{text}: {error}");
         }
         let of_none = Volume::parse("data:/x", None).err().map(|e| e.to_string()).unwrap_or_default();
-        assert!(of_none.contains("this job has none or was started from a fork"), "{of_none}");
+        assert!(of_none.contains("this job has none"), "{of_none}");
         Ok(())
     }
 

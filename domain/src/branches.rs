@@ -1,4 +1,4 @@
-//! The branch patterns of notification rules: the part of the workflows' filters that needs no regular
+//! Patterns for refs in the settings of a cluster: the part of the workflows' filters that needs no regular
 //! expressions, because these patterns are matched while an entry is applied.
 
 const MAX_BYTES: usize = 255;

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Access, Added, Annotation, Artifact, AttemptId, BootId, CacheEntry, Capacity, Checks, ClusterId,
     DeliveryId, Event, Fence, JobId, Labels, LaterCommand, Merge, NewRun, NodeId, NodeName, Outcome, RepoId,
-    RepoName, Right, RunId, Sealed, StepResult, Timestamp, TokenId, Triggers, Verdict,
+    RepoName, Right, RunId, Sealed, StepResult, Timestamp, TokenId, Triggers, TrustSettings, Verdict,
+    Verified,
 };
 
 /// A command with its proposer's time. Replicated time never goes back: `apply` uses this time or the last
@@ -69,7 +70,7 @@ pub enum Command {
     },
     /// Registers a repository, or changes the one with this name.
     PutRepo {
-        /// Used only if the repository is new.
+        /// Used only if the repository is new, or replaces one with another source.
         id: RepoId,
         name: RepoName,
         clone_url: String,
@@ -88,6 +89,9 @@ pub enum Command {
         /// If true, badges can be read without a token.
         public_badges: Added<2, bool>,
         checks: Added<3, Checks>,
+        trust: Added<3, TrustSettings>,
+        /// If true, the repository stays the same, even if its URL seems to lead to another one.
+        renamed: Added<3, bool>,
         /// The version that some of these values were copied from. Refused if the repository has changed
         /// since. None if nothing was copied.
         over: Option<Fence>,
@@ -149,6 +153,8 @@ pub enum Command {
         numbers_from: Option<u64>,
         /// See [`Event::merge`].
         merge: Added<3, Option<Arc<Merge>>>,
+        /// See [`Event::verified`].
+        verified: Added<3, Option<Arc<Verified>>>,
     },
     /// The node could not expand the delivery, which now waits for its next try.
     DeferDelivery {
@@ -333,6 +339,10 @@ pub enum Command {
         approval: bool,
         /// If true, nobody can approve the jobs of a run that they asked for. None keeps the current setting.
         prevent_self_review: Added<2, Option<bool>>,
+        /// See [`crate::Environment::refs`]. None keeps the current ones.
+        refs: Added<3, Option<Vec<String>>>,
+        /// None keeps the current time.
+        wait_seconds: Added<3, Option<u32>>,
     },
     /// Removes an environment and its secrets. Jobs that wait for its approval begin.
     RemoveEnvironment {
@@ -346,7 +356,7 @@ pub enum Command {
         approve: bool,
         sender: String,
     },
-    /// A failed job has waited long enough for its next try. Refused before that time.
+    /// A job has waited long enough for its next try, or for its environment. Refused before that time.
     EndBackoff {
         job: JobId,
     },
@@ -375,6 +385,7 @@ impl Command {
                         | LaterCommand::PutEnvironmentVariable(_)
                         | LaterCommand::RerunJobs(_)
                         | LaterCommand::PutRule(_)
+                        | LaterCommand::PutLimitedSecret(_)
                 )
         )
     }

@@ -17,6 +17,10 @@ pub struct Environment {
     pub changed_at: Timestamp,
     /// If true, nobody can approve the jobs of a run that they asked for.
     pub prevent_self_review: Added<2, bool>,
+    /// Patterns of the refs whose runs may use it. Empty for all.
+    pub refs: Added<3, Vec<String>>,
+    /// How long its jobs wait once they are ready.
+    pub wait_seconds: Added<3, u32>,
 }
 
 /// A job's review for its environment.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Release};
+use crate::{Added, Release, Verified};
 
 /// The normalised event of a delivery.
 #[allow(clippy::derived_hash_with_manual_eq, reason = "the equality below is the derived one, only quicker")]
@@ -27,8 +27,7 @@ pub struct Event {
     /// A JSON object in the form of GitHub's `github.event`, at most [`crate::limits::MAX_PAYLOAD_BYTES`].
     /// Empty if there is none.
     pub payload: String,
-    /// If true, the commits are from someone who may not push here. The run gets no secrets, and uses only
-    /// workflows of the base.
+    /// If true, the commits are from someone who may not push here. Only `trust.rs` draws conclusions from it.
     pub from_fork: bool,
     /// For a pull request, the full ref of its target branch. Otherwise empty.
     pub base_ref: String,
@@ -39,6 +38,8 @@ pub struct Event {
     pub whole: Added<2, Arc<[u8]>>,
     /// What the jobs of a pull request build in place of `commit`, which stays its head. Found at expansion.
     pub merge: Added<3, Option<Arc<Merge>>>,
+    /// Found at expansion. See [`Event::trust`].
+    pub verified: Added<3, Option<Arc<Verified>>>,
 }
 
 /// A pull request, merged into its base.
@@ -71,6 +72,7 @@ impl PartialEq for Event {
             cause,
             whole,
             merge,
+            verified,
         } = other;
         self.kind == *kind
             && same(&self.git_ref, git_ref)
@@ -84,6 +86,7 @@ impl PartialEq for Event {
             && self.cause == *cause
             && self.whole == *whole
             && self.merge == *merge
+            && self.verified == *verified
     }
 }
 
@@ -205,6 +208,7 @@ impl Event {
             cause: None,
             whole: Added::default(),
             merge: Added::default(),
+            verified: Added::default(),
         }
     }
 

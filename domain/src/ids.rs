@@ -91,6 +91,14 @@ ulid_id!(
 /// The bits of a run's id that its numeric form leaves out.
 const UNNUMBERED_BITS: u32 = 72;
 
+impl RepoId {
+    /// The id as a number: its last 52 bits, which are random. JavaScript keeps such numbers exactly.
+    #[must_use]
+    pub fn numeric(self) -> u64 {
+        (self.0 % (1 << 52)) as u64
+    }
+}
+
 impl RunId {
     /// The id as `github.run_id`: its time and the next 8 bits. Until the year 2093 that has 15 digits, which
     /// JavaScript and expressions keep exactly. None for an id without a time.

@@ -373,7 +373,7 @@ pub fn groups_are_of_open_ones(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// H-1: only held jobs wait for their next try or for a review.
+/// H-1: only held jobs wait for their next try, for a timer or for a review.
 pub fn who_waits_is_held(state: &ClusterState) -> Check {
     let held = |id: &JobId| state.jobs.get(id).is_some_and(|job| job.state == JobState::Held);
     if let Some((id, until)) = state.backoffs.iter().find(|(id, _)| !held(id)) {

@@ -21,6 +21,7 @@ pub mod invariants;
 mod leases;
 pub mod limits;
 mod member;
+pub mod names;
 mod notification;
 mod plan;
 mod planted;
@@ -43,6 +44,7 @@ mod summary;
 mod table;
 mod tree;
 mod trigger;
+mod trust;
 
 pub use action::{ActionSource, Hook, LateAction, PinnedAction, Program, Runtime};
 pub use added::{Added, FIRST_FORMAT, FORMAT, in_version, write_format};
@@ -50,13 +52,13 @@ pub use apply::{
     AddCopies, AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings, AnnounceTraits,
     CancelDelivery, CloseSession, DeleteArtifact, DropCopies, EndReservation, ExpireArtifacts, ExpireJobs,
     FinishAttempt, ForgetLostOutput, FreeSlot, Hold, JobStatusSent, LaterCommand, LostOutput, OpenSession,
-    PutArtifact, PutEnvironmentSecret, PutEnvironmentVariable, PutPolicy, PutRule, RaiseRelease,
-    RecordBackup, RefusedStatus, RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveRule,
-    ReportNotification, ReportStatus, RerunJobs, RerunScope, Reseal, ResealRule, Reserve, SealLogs,
-    SendResult, Session, is_same_source,
+    PutArtifact, PutEnvironmentSecret, PutEnvironmentVariable, PutLimitedSecret, PutPolicy, PutRule,
+    RaiseRelease, RecordBackup, RefusedStatus, RemoveEnvironmentSecret, RemoveEnvironmentVariable,
+    RemoveRule, ReportNotification, ReportStatus, RerunJobs, RerunScope, Reseal, ResealRule, Reserve,
+    SealLogs, SecretLimits, SendResult, Session, is_same_source,
 };
 pub use authority::{Asker, Authority, Denial};
-pub use cache::{CacheEntry, CacheId};
+pub use cache::{CacheEntry, CacheId, CacheMode};
 pub use change::{Change, ChangeId, Changed, JobChange, NodeChange, RunChange};
 pub use command::{AttemptReport, Command, Entry, NodeFacts, Placement, Progress};
 pub use concurrency::{Claimant, Group, GroupId};
@@ -99,6 +101,7 @@ pub use stored::{ArtifactEntry, ArtifactKey, Blob, Copies, Digest, Pack, Place, 
 pub use summary::{DispatchInput, WorkflowSummary};
 pub use table::Table;
 pub use trigger::{ANY_WORKFLOW, Follow, Schedule, Triggers};
+pub use trust::{Resource, TrustLevel, TrustSettings, Verified, VolumeScope};
 
 /// The log index at which a command is applied.
 pub type LogIndex = u64;

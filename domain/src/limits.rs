@@ -28,6 +28,18 @@ pub fn jobs_per_run(release: Release) -> usize {
 pub const MAX_ATTEMPTS: u16 = 5;
 /// Longest wait before a job is tried again, however often it failed.
 pub const MAX_BACKOFF_SECONDS: u32 = 3600;
+/// Longest wait timer of an environment (30 days), as on GitHub.
+pub const MAX_WAIT_SECONDS: u32 = 30 * 24 * 3600;
+/// Entries of each list that gives a right: refs, repositories, events and workflow files.
+pub const MAX_LIST_ENTRIES: usize = 100;
+
+pub(crate) fn check_list<T>(list: &[T]) -> Result<(), String> {
+    match list.len() {
+        ..=MAX_LIST_ENTRIES => Ok(()),
+        found => Err(format!("{found} entries, the limit is {MAX_LIST_ENTRIES}")),
+    }
+}
+
 /// Placements in one command.
 pub const MAX_BATCH: usize = 1024;
 /// For delivery and idempotency keys.

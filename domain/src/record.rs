@@ -14,7 +14,7 @@ use crate::split::split_record;
 use crate::{
     Access, Added, BootId, Capacity, Concurrency, Condition, DeliveryId, Event, Fence, JobForm, JobId,
     Labels, LogIndex, NodeId, NodeName, RepoId, RepoName, Requirements, Resources, Retry, RunId, Sealed,
-    Sizing, Timestamp, TokenId,
+    Sizing, Timestamp, TokenId, TrustSettings,
 };
 
 /// How a job, attempt, run or step ended. Never changes once set.
@@ -372,11 +372,12 @@ pub struct Repo {
     pub version: Fence,
     /// If true, each job gets a Docker engine of its own, and can become root on its node.
     pub docker: Added<2, bool>,
-    /// If true, workflows of other repositories may use its actions and workflows, also if it is private.
+    /// If true, the repositories that `trust` lists may use its actions and workflows, also if it is private.
     pub shares_actions: Added<2, bool>,
     /// If true, badges can be read without a token.
     pub public_badges: Added<2, bool>,
     pub checks: Added<3, Checks>,
+    pub trust: Added<3, TrustSettings>,
 }
 
 /// What pull requests build, and which commit statuses the forge gets.

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Checks, ClusterState, Command};
+use crate::{Checks, ClusterState, Command, TrustSettings};
 
 /// A release, without its patch number. Patches do not change anything that other nodes see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -61,11 +61,20 @@ impl Command {
     pub fn since(&self) -> Release {
         match self {
             Self::Later(later) => later.since(),
+            Self::PutEnvironment { refs, wait_seconds, .. } if refs.is_some() || wait_seconds.is_some() => {
+                Release::THIRD
+            }
+            Self::PutRepo { trust, renamed, .. } if **trust != TrustSettings::default() || **renamed => {
+                Release::THIRD
+            }
+            Self::PutCache { entry, .. } if entry.trust.is_some() => Release::THIRD,
             Self::PutEnvironment { prevent_self_review, .. } if prevent_self_review.is_some() => {
                 Release::SECOND
             }
             Self::PutRepo { checks, .. } if **checks != Checks::default() => Release::THIRD,
-            Self::ExpandDelivery { merge, .. } if merge.is_some() => Release::THIRD,
+            Self::ExpandDelivery { merge, verified, .. } if merge.is_some() || verified.is_some() => {
+                Release::THIRD
+            }
             Self::PutRepo { docker, shares_actions, public_badges, .. }
                 if **docker || **shares_actions || **public_badges =>
             {

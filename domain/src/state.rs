@@ -105,7 +105,7 @@ macro_rules! tables {
             /// Reviews of jobs for these environments. Kept as long as their runs. An open review belongs to
             /// a held job.
             reviews: Review($crate::JobId => $crate::Review),
-            /// Held jobs that failed, and the time of their next try.
+            /// Held jobs, and when they may go on: after a failure, or after the wait timer of their environment.
             backoffs: Backoff($crate::JobId => $crate::Timestamp),
             /// The keys for secrets that each node says it has. The node seals with the first one.
             secret_keys: SecretKeys($crate::NodeId => ::std::sync::Arc<[$crate::KeyId]>),
@@ -174,6 +174,10 @@ macro_rules! tables {
             job_outbox: JobNotice($crate::JobId => $crate::Fence),
             /// Variables of environments, by the environment's name in lower case and the variable's name.
             environment_variables: EnvironmentVariable(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
+            /// Unfinished jobs whose wait timer has started.
+            wait_timers: WaitTimer($crate::JobId => ()),
+            /// The limits of secrets, by the environment's name in lower case, or an empty one, and the secret's name.
+            secret_limits: SecretLimits(($crate::RepoId, ::std::sync::Arc<str>, ::std::sync::Arc<str>) => $crate::SecretLimits),
         }
     };
 }

@@ -21,6 +21,7 @@ fn put(key: &str, node: u64) -> Command {
         node: NodeId(node),
         created_at: Timestamp(0),
         used_at: Timestamp(0),
+        trust: None.into(),
     };
     Command::PutCache { repo: REPO, entry, most_bytes: 100 }
 }

@@ -23,3 +23,4 @@ mod sessions;
 mod settings;
 mod simulation;
 mod support;
+mod trust;

@@ -265,6 +265,7 @@ fn warm_nodes_are_preferred_until_they_are_much_busier() {
         node: NodeId(2),
         created_at: at,
         used_at: at,
+        trust: None.into(),
     };
     cluster.done(Command::PutCache { repo: REPO, entry, most_bytes: 9 });
     cluster.add(REPO, 1..=4, &NewJob { image: Some("rust:1".into()).into(), ..plain(0, 1) });

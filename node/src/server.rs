@@ -3,6 +3,7 @@
 //! Must not depend on requests or commands.
 
 use std::fs::File;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -443,10 +444,25 @@ async fn bind(field: &'static str, addr: &str) -> Result<TcpListener, Error> {
     TcpListener::bind(addr).await.map_err(|source| Error::Bind { field, addr: addr.to_owned(), source })
 }
 
-/// Ensures that only one process uses the data directory.
+/// Closes the data directory to other users. The files in it have the modes that containers need.
+fn close(path: &Path) -> std::io::Result<()> {
+    let mode = std::fs::metadata(path)?.permissions().mode();
+    if mode & 0o1000 != 0 {
+        return Err(std::io::Error::other("it has the sticky bit, so it is meant for all users"));
+    }
+    if mode & 0o077 == 0 {
+        return Ok(());
+    }
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode & !0o077))
+}
+
+/// Ensures that only one process uses the data directory, and no other user.
 pub(crate) fn lock(path: &std::path::Path) -> Result<File, Error> {
     let failed = |source| Error::DataDir { path: path.to_owned(), source };
     std::fs::create_dir_all(path).map_err(failed)?;
+    if let Err(error) = close(path) {
+        tracing::warn!(path = %path.display(), %error, "cannot close node.data_dir to other users, who can read it");
+    }
     let file =
         File::options().create(true).truncate(false).write(true).open(path.join("lock")).map_err(failed)?;
     match file.try_lock() {

@@ -22,6 +22,7 @@ async fn keep(node: &Alone, repo: &str, scope: &str, key: &str) {
         node: *state.nodes.first().unwrap().0,
         created_at: Timestamp(0),
         used_at: Timestamp(0),
+        trust: None.into(),
     };
     let kept = node.store().propose(Command::PutCache { repo, entry, most_bytes: 1 << 20 }).await.unwrap();
     assert_eq!(kept.reply, Reply::Done);

@@ -5,7 +5,7 @@ use crate::run_support::{Checkout, done};
 const FILE: &str = ".github/workflows/ci.yml";
 
 /// What an engine needs at least. `ALL` would fail on machines that lack a capability themselves.
-const CAPABILITIES: &str = r#"["AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "MKNOD",
+pub const CAPABILITIES: &str = r#"["AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "MKNOD",
     "NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_ADMIN", "SYS_CHROOT", "SYS_PTRACE"]"#;
 
 #[test]

@@ -222,7 +222,9 @@ async fn the_key_is_rotated_while_the_node_serves() {
     assert_eq!(hook.status(), StatusCode::OK);
     let (vault, state) = (Vault::read(file.path()).unwrap(), store.state());
     let repo = state.repos.first().unwrap().0;
-    let given = actors::secrets::secrets(&vault, &state, *repo, &Event::of(EventKind::Push));
+    let given =
+        actors::secrets::JobSecrets::open(&vault, &state, *repo, (&Event::of(EventKind::Push), ""), None)
+            .repository;
     assert_eq!(given["TOKEN"], Ok("s3cret".to_owned()));
     node.stop().await;
 }

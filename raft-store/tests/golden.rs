@@ -66,7 +66,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of names above.
-const COMMANDS: usize = 78;
+const COMMANDS: usize = 79;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };
@@ -89,6 +89,7 @@ fn event() -> Event {
         cause: Some(RunId(4)),
         whole: Default::default(),
         merge: None.into(),
+        verified: None.into(),
     }
 }
 
@@ -153,6 +154,7 @@ fn cache() -> CacheEntry {
         node: NodeId(5),
         created_at: Timestamp(6),
         used_at: Timestamp(7),
+        trust: None.into(),
     }
 }
 
@@ -201,6 +203,8 @@ fn commands() -> Result<Vec<Command>> {
             public_badges: false.into(),
             over: None,
             checks: Default::default(),
+            trust: Default::default(),
+            renamed: false.into(),
         },
         Command::RemoveRepo { id: RepoId(1) },
         Command::CreateToken {
@@ -231,6 +235,7 @@ fn commands() -> Result<Vec<Command>> {
             numbers_from: Some(3),
             reason: String::new(),
             merge: None.into(),
+            verified: None.into(),
         },
         Command::DeferDelivery {
             delivery: DeliveryId(1),
@@ -305,6 +310,8 @@ fn commands() -> Result<Vec<Command>> {
             name: "live".to_owned(),
             approval: true,
             prevent_self_review: None.into(),
+            refs: None.into(),
+            wait_seconds: None.into(),
         },
         Command::RemoveEnvironment { repo: RepoId(1), name: "live".to_owned() },
         Command::ReviewJob { job: JOB, approve: true, sender: "s".to_owned() },
@@ -435,6 +442,15 @@ fn commands_like_github() -> Vec<Command> {
     ]
 }
 
+fn commands_of_trust() -> Vec<Command> {
+    let (refs, workflows) = (vec!["main".to_owned()], vec!["ci.yml".to_owned()]);
+    let limits = domain::SecretLimits { refs, events: vec![EventKind::Release], workflows };
+    let (environment, name) = (Some("e".to_owned()), "N".to_owned());
+    vec![
+        domain::PutLimitedSecret { repo: RepoId(1), environment, name, value: Some(sealed()), limits }.into(),
+    ]
+}
+
 fn reply_name(reply: &Reply) -> &'static str {
     match reply {
         Reply::Done => "Done",
@@ -529,6 +545,7 @@ fn commands_are_encoded_as_ever() -> Result {
         commands_of_health(),
         commands_of_repair(),
         commands_like_github(),
+        commands_of_trust(),
     ]
     .concat()
     {

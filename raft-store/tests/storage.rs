@@ -304,9 +304,18 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             public_badges: false.into(),
             over: None,
             checks: Default::default(),
+            trust: Default::default(),
+            renamed: false.into(),
         },
         C::PutVariable { repo, name: text("TEAM"), value: text("blue") },
-        C::PutEnvironment { repo, name: text("Live"), approval: true, prevent_self_review: None.into() },
+        C::PutEnvironment {
+            repo,
+            name: text("Live"),
+            approval: true,
+            prevent_self_review: None.into(),
+            refs: None.into(),
+            wait_seconds: None.into(),
+        },
         C::AcceptDelivery {
             id: delivery,
             repo,
@@ -327,6 +336,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),
+            verified: None.into(),
         },
         C::Place { placements: vec![domain::Placement { job, number: 1, node }] },
         C::Report(domain::AttemptReport {

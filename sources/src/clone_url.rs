@@ -4,6 +4,7 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use domain::names;
 use url::Url;
 
 /// A URL that git may fetch from, with its credentials. The scheme is `https`, `http`, `ssh` or `git`, and
@@ -210,6 +211,13 @@ impl CloneUrl {
         Self::parse(&format!("{server}/{}", parts.join("/"))).ok()
     }
 
+    /// The URL that a submodule of this repository is fetched from, if `text` is one that `.gitmodules` could have.
+    #[must_use]
+    pub fn submodule(&self, text: &str) -> Option<Self> {
+        let is_relative = text.starts_with("./") || text.starts_with("../");
+        Some(if is_relative { self.relative(text) } else { Self::parse(text).ok() }?.asked_as(self))
+    }
+
     /// Changes an SSH URL to HTTP if `other` is an HTTP URL of the same server.
     pub(super) fn asked_as(self, other: &Self) -> Self {
         let same = self.url.scheme() == "ssh" && other.is_http() && self.host() == other.host();
@@ -232,6 +240,21 @@ impl CloneUrl {
 
     pub(super) fn has_password(&self) -> bool {
         matches!(&self.credentials, Credentials::Basic(_, password) if !password.is_empty())
+    }
+
+    /// The repository's name on its server: its path in lower case, without `.git`.
+    #[must_use]
+    pub fn repository(&self) -> String {
+        let path = self.url.path().trim_matches('/').to_lowercase();
+        path.strip_suffix(".git").map_or_else(|| path.clone(), str::to_owned)
+    }
+
+    /// Whether one of these [patterns](names) matches [`CloneUrl::repository`].
+    pub(super) fn is_among(&self, patterns: &[String]) -> bool {
+        let name = self.repository();
+        // Some servers find a way up in such a path, so its beginning says nothing.
+        let is_plain = !name.contains(['%', '\\', ';']);
+        patterns.iter().any(|one| one == names::ANY || *one == name || is_plain && names::matches(one, &name))
     }
 
     /// Whether both URLs have the same scheme, host and port.

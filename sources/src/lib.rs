@@ -20,6 +20,7 @@ mod mirror;
 mod nested;
 mod overlay;
 mod reach;
+mod refs;
 mod staged;
 mod submodules;
 

@@ -7,8 +7,9 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use domain::RepoId;
+use domain::{RepoId, names};
 
+use super::clone_url::Credentials;
 use super::configured::configured;
 use super::git::Git;
 use super::mirror::{Mirrors, is_commit_id};
@@ -26,10 +27,11 @@ pub struct Submodules {
     pub repo: RepoId,
     /// The superproject's URL.
     pub url: CloneUrl,
-    /// Whether the superproject's credentials may be used for submodules on the same server. False for runs
-    /// of people who may not push to the repository: their commits could name repositories that they may not
-    /// read.
-    pub given: bool,
+    /// Patterns of the repositories on the same server that get the superproject's credentials. A commit could name
+    /// others, which its author may not read.
+    pub credential_scope: Vec<String>,
+    /// The superproject's URL with the credentials of the job. They are tried first, for every repository of that server.
+    pub job_url: Option<CloneUrl>,
     /// Whether to include submodules of submodules.
     pub recursive: bool,
 }
@@ -38,7 +40,8 @@ struct Superproject {
     tree: PathBuf,
     mirror: PathBuf,
     commit: String,
-    url: CloneUrl,
+    /// None for the outermost repository.
+    url: Option<CloneUrl>,
     /// Path below the outermost repository: empty, or ending with `/`.
     prefix: String,
     depth: usize,
@@ -57,7 +60,7 @@ impl Submodules {
             tree: tree.to_owned(),
             mirror: of.mirror.to_owned(),
             commit: of.id.to_owned(),
-            url: self.url.clone(),
+            url: None,
             prefix: String::new(),
             depth: 0,
         }];
@@ -79,10 +82,8 @@ impl Submodules {
                 if !is_ready(&superproject.tree, path).await.map_err(named)? {
                     continue;
                 }
-                let url = submodule.address(&superproject.url, &self.url, self.given).map_err(named)?;
-                let trust = if url.is_beside(&self.url) { Trust::Registered } else { Trust::Others };
-                let had = self.mirrors.ensure_submodule(self.repo, (url.clone(), trust), &commit).await;
-                let mirror = had.map_err(|error| named(error.to_string()))?;
+                let fetched = self.fetch(&submodule, superproject.url.as_ref(), &commit).await;
+                let (url, mirror) = fetched.map_err(named)?;
                 let origin = url.redacted();
                 let wanted = Commit {
                     mirror: &mirror,
@@ -99,12 +100,56 @@ impl Submodules {
                 said.push(format!("submodule {place}: {commit} of {origin}"));
                 if self.recursive {
                     let (prefix, depth) = (format!("{place}/"), superproject.depth + 1);
-                    left.push(Superproject { tree, mirror, commit, url, prefix, depth });
+                    left.push(Superproject { tree, mirror, commit, url: Some(url), prefix, depth });
                 }
             }
         }
         Ok(())
     }
+
+    /// Returns the submodule's URL and its mirror. The job's own token often reads only the run's repository, so the
+    /// stored credentials get a try after it.
+    async fn fetch(
+        &self,
+        submodule: &Submodule,
+        superproject: Option<&CloneUrl>,
+        commit: &str,
+    ) -> Result<(CloneUrl, PathBuf), String> {
+        let address = |root: &CloneUrl, scope: &[String]| {
+            let url = submodule.address(superproject.unwrap_or(root), root, scope)?;
+            let trust = if url.is_beside(root) { Trust::Registered } else { Trust::Others };
+            Ok::<_, String>((url, trust))
+        };
+        let stored = address(&self.url, &self.credential_scope)?;
+        let hint = unlisted_hint(&stored.0, &self.url, &self.credential_scope);
+        let mut tries = Vec::new();
+        if let Some(root) = &self.job_url {
+            tries.push(address(root, &[names::ANY.to_owned()])?);
+        }
+        if tries.is_empty() || *stored.0.credentials() != Credentials::Nobody {
+            tries.push(stored);
+        }
+        let mut why = String::new();
+        for (url, trust) in tries {
+            match self.mirrors.ensure_submodule(self.repo, (url.clone(), trust), commit).await {
+                Ok(mirror) => return Ok((url, mirror)),
+                Err(error) => why = format!("{error}{hint}"),
+            }
+        }
+        Err(why)
+    }
+}
+
+/// What to add to an error if `url` was asked without the credentials of `root` only because nobody has listed it.
+pub(super) fn unlisted_hint(url: &CloneUrl, root: &CloneUrl, scope: &[String]) -> String {
+    let has_credentials = *root.credentials() != Credentials::Nobody;
+    if scope.is_empty() || !has_credentials || !url.is_beside(root) || url.is_among(scope) {
+        return String::new();
+    }
+    let name = url.repository();
+    format!(
+        "; the stored credentials fetch only what an administrator lists: troupe repo add NAME URL --submodule {name}"
+    )
 }
 
 impl Superproject {

@@ -79,7 +79,7 @@ impl Submodule {
 
     /// The URL to fetch from. `./` and `../` are relative to the superproject's URL. If `root` uses HTTP, an
     /// SSH URL on the same server becomes an HTTP URL, as in `actions/checkout`. The credentials of `root`
-    /// are used only on its own server, and only if `given` is set.
+    /// are used only on its own server, and only for the repositories in `scope`.
     ///
     /// # Errors
     /// A message for people, without credentials.
@@ -87,7 +87,7 @@ impl Submodule {
         &self,
         superproject: &CloneUrl,
         root: &CloneUrl,
-        given: bool,
+        scope: &[String],
     ) -> Result<CloneUrl, String> {
         let refused = |why: String| format!("invalid URL: {why}");
         let relative = self.url.starts_with("./") || self.url.starts_with("../");
@@ -103,7 +103,8 @@ impl Submodule {
             return Err(refused("it has a password in it; remove the password".to_owned()));
         }
         let url = url.asked_as(root);
-        Ok(if given && url.is_beside(root) { url.with_credentials_of(root) } else { url.with_nothing() })
+        let gets_credentials = url.is_beside(root) && url.is_among(scope);
+        Ok(if gets_credentials { url.with_credentials_of(root) } else { url.with_nothing() })
     }
 }
 
@@ -178,6 +179,20 @@ mod tests {
     fn submodule_urls_resolve_as_in_git_and_are_checked_like_clone_urls() -> Result<(), String> {
         let parse = |url: &str| CloneUrl::parse(url).map_err(|error| error.to_string());
         let root = parse("https://h/o/r.git")?.with_token("t0k").map_err(|error| error.to_string())?;
+        let (all, listed) = (["*".to_owned()], ["o/lib", "team/*"].map(str::to_owned));
+        for (url, gets_token) in [
+            ("../lib.git", true),
+            ("git@h:O/Lib", true),
+            ("../../team/a/b", true),
+            ("../lib2", false),
+            ("../lib/../secret", false),
+            ("https://h/team/%2e%2e/o/secret", false),
+            ("https://h/team/..%2fo/secret", false),
+            ("https://other/o/lib", false),
+        ] {
+            let found = one("n", "p", url).address(&root, &root, &listed)?;
+            assert_eq!(found.written_token().is_some(), gets_token, "{url}");
+        }
         for (of, url, wanted) in [
             ("https://h/o/r.git", "../x.git", "https://h/o/x.git"),
             ("https://h/o/r.git", "./x", "https://h/o/r.git/x"),
@@ -189,12 +204,12 @@ mod tests {
             ("https://h/o/r", "ssh://git@h:2222/x", "ssh://git@h:2222/x"),
             ("https://h/o/r", "https://ann@h/x", "https://h/x"),
         ] {
-            let found = one("n", "p", url).address(&parse(of)?, &root, true)?;
+            let found = one("n", "p", url).address(&parse(of)?, &root, &all)?;
             assert_eq!(found.redacted(), wanted, "{url} in {of}");
             let secret = found.written_token();
             let beside = wanted.starts_with("https://h/");
             assert_eq!(secret.as_deref(), beside.then_some("x-access-token:t0k"), "{url} in {of}");
-            let strangers = one("n", "p", url).address(&parse(of)?, &root, false)?;
+            let strangers = one("n", "p", url).address(&parse(of)?, &root, &[])?;
             assert_eq!(strangers.written_token(), None, "{url} in {of}");
         }
         for url in [
@@ -209,7 +224,7 @@ mod tests {
             "",
             "https://ann:s3cret@h/x",
         ] {
-            let refused = one("n", "p", url).address(&root, &root, true).map(|url| url.redacted());
+            let refused = one("n", "p", url).address(&root, &root, &all).map(|url| url.redacted());
             assert!(refused.as_ref().is_err_and(|why| !why.contains("s3cret")), "{url}: {refused:?}");
         }
         Ok(())

@@ -14,9 +14,21 @@ use sources::{Checkout, CloneUrl, LargeFiles, Submodules};
 
 use crate::support::{Node, REPO};
 
+/// All repositories of the server get the credentials, or none.
+fn scope(given: bool) -> Vec<String> {
+    given.then(|| "*".to_owned()).into_iter().collect()
+}
+
 impl Node {
     fn submodules(&self, url: &CloneUrl, recursive: bool) -> Submodules {
-        Submodules { mirrors: self.mirrors.clone(), repo: REPO, url: url.clone(), given: true, recursive }
+        Submodules {
+            mirrors: self.mirrors.clone(),
+            repo: REPO,
+            url: url.clone(),
+            credential_scope: scope(true),
+            job_url: None,
+            recursive,
+        }
     }
 }
 
@@ -178,7 +190,7 @@ async fn private_submodule_uses_its_superprojects_token_but_not_for_forks() -> R
     let wanted = submodule(&server.repo(), ("lib", "lib"), "url = ../lib", &lib)?;
     let url = CloneUrl::parse(&server.url())?.with_token("r1ght-t0ken")?;
     for (given, number) in [(false, 0), (true, 1), (false, 0)] {
-        let submodules = Submodules { given, ..node.submodules(&url, true) };
+        let submodules = Submodules { credential_scope: scope(given), ..node.submodules(&url, true) };
         let done = node.checkout(&url, &wanted, |wanted| wanted.submodules = Some(submodules)).await;
         match done {
             Ok(lines) => assert_eq!(lines.len(), number, "{lines:?}"),
@@ -214,7 +226,7 @@ async fn submodule_mirrors_are_removed_when_unused_or_with_their_superproject() 
 }
 
 fn had_from(url: &CloneUrl) -> LargeFiles {
-    LargeFiles { url: url.clone(), given: true }
+    LargeFiles { url: url.clone(), credential_scope: scope(true) }
 }
 
 #[tokio::test]
@@ -290,7 +302,7 @@ async fn fork_runs_fetch_large_files_without_credentials() -> Result {
     node.checkout(&url, &wanted, |wanted| wanted.large_files = Some(had_from(&url))).await?;
     assert!(server.asked().contains(&batch("demo/told", "x-access-token:r1ght-t0ken")));
     let before = server.asked().len();
-    let strangers = LargeFiles { given: false, ..had_from(&url) };
+    let strangers = LargeFiles { credential_scope: Vec::new(), ..had_from(&url) };
     let refused = node.checkout(&url, &wanted, |wanted| wanted.large_files = Some(strangers)).await;
     assert!(refused.as_ref().is_err_and(|why| why.contains("401")), "{refused:?}");
     assert_eq!(server.asked()[before..], [batch("demo", "")]);
@@ -299,7 +311,7 @@ async fn fork_runs_fetch_large_files_without_credentials() -> Result {
     fs::write(open.repo().join(".gitattributes"), "*.bin filter=lfs\n")?;
     let wanted = commit(&open.repo(), "one.bin", &open.large_file(b"the first one"))?;
     let (url, node) = (CloneUrl::parse(&open.url())?, Node::new()?);
-    let strangers = LargeFiles { given: false, ..had_from(&url) };
+    let strangers = LargeFiles { credential_scope: Vec::new(), ..had_from(&url) };
     node.checkout(&url, &wanted, |wanted| wanted.large_files = Some(strangers)).await?;
     assert_eq!(node.read("one.bin").as_deref(), Some("the first one"));
     assert!(!node.mirrors.dir(REPO).join("lfs/objects").exists(), "beside what others were given");
@@ -347,7 +359,9 @@ async fn unused_large_files_are_removed() -> Result {
     let oid = pointer.split(['\n', ':']).find(|part| part.len() == 64).ok_or("no oid")?;
     for (given, store) in [(true, "lfs/objects"), (false, "lfs/objects-of-forks")] {
         let kept = node.mirrors.dir(REPO).join(store).join(&oid[..2]).join(&oid[2..4]).join(oid);
-        let large = |wanted: &mut Checkout| wanted.large_files = Some(LargeFiles { given, ..had_from(&url) });
+        let large = |wanted: &mut Checkout| {
+            wanted.large_files = Some(LargeFiles { credential_scope: scope(given), ..had_from(&url) })
+        };
         let long_ago = std::time::SystemTime::now() - Duration::from_secs(15 * 24 * 3600);
         for fetched in [1, 0] {
             let said = node.checkout(&url, &first, large).await?;

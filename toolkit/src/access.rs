@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use domain::{AttemptId, Event};
+use domain::AttemptId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use storage::caches::key;
+use storage::caches::CacheAccess;
 use subtle::ConstantTimeEq;
 
 /// The log holds back output that ends like the start of a secret. With this prefix, every encoding of the
@@ -35,27 +35,27 @@ impl Access {
 
     /// The environment variables through which programs find the services.
     #[must_use]
-    pub fn variables(&self, attempt: AttemptId, event: &Event) -> Vec<(String, String)> {
+    pub fn variables(&self, attempt: AttemptId, caches: &CacheAccess) -> Vec<(String, String)> {
         let url = format!("http://{}/", self.address);
         let variables = [
             ("TROUPE_BUILD_CACHE_URL", self.build_cache_url()),
             ("ACTIONS_CACHE_URL", url.clone()),
             ("ACTIONS_RESULTS_URL", url),
-            ("ACTIONS_RUNTIME_TOKEN", self.token(attempt, event)),
-            ("ACTIONS_CACHE_MODE", if key::may_keep(event) { "write" } else { "read" }.to_owned()),
+            ("ACTIONS_RUNTIME_TOKEN", self.token(attempt, caches)),
+            ("ACTIONS_CACHE_MODE", caches.mode().as_str().to_owned()),
         ];
         variables.map(|(name, value)| (name.to_owned(), value)).into()
     }
 
     /// A JWT, because clients read their ids from it. The server knows its job and trusts no claim, so the
     /// secret takes the place of the signature.
-    fn token(&self, attempt: AttemptId, event: &Event) -> String {
+    fn token(&self, attempt: AttemptId, caches: &CacheAccess) -> String {
         let header = json!({ "typ": "JWT", "alg": "HS256" });
-        let permission = if key::may_keep(event) { READ | WRITE } else { READ };
+        let permission = READ * u8::from(caches.mode().restores()) + WRITE * u8::from(caches.mode().saves());
         let claims = json!({
             "scp": format!("Actions.Results:{}:{}", attempt.job.run, attempt.job),
             // BuildKit's client refuses a token without these three.
-            "ac": json!([{ "Scope": key::own_scope(event), "Permission": permission }]).to_string(),
+            "ac": json!([{ "Scope": caches.own_scope(), "Permission": permission }]).to_string(),
             "nbf": 0,
             "exp": u32::MAX,
         });

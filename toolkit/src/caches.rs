@@ -45,8 +45,7 @@ pub(crate) fn limit(job: &Job) -> Limit {
 }
 
 fn exists(job: &Job, key: &str, version: [u8; 32]) -> bool {
-    let (state, id) = (job.state(), (job.repo, key::own_scope(&job.event).into(), key.into(), version));
-    state.caches.get(&id).is_some_and(|entry| state.can_be_had(entry))
+    job.caches.is_saved(&job.state(), key, version)
 }
 
 fn describe(job: &Job, entry: &CacheEntry) -> Value {
@@ -65,9 +64,8 @@ fn url_of(job: &Job, entry: &CacheEntry) -> String {
 
 /// The best cache for a key and its alternatives, one on each line. Records its use.
 async fn best(job: &Job, (first, others): (&str, &str), version: &str) -> Result<Option<CacheEntry>, Error> {
-    let (keys, scopes) = (key::all(first, others)?, job.scopes.clone().await);
-    let found = key::find(&job.state(), job.repo, &scopes, version_of(version), &keys)
-        .map(|(entry, _)| entry.clone());
+    let keys = key::all(first, others)?;
+    let found = job.caches.find(&job.state(), version_of(version), &keys).map(|(entry, _)| entry.clone());
     if let Some(entry) = &found {
         job.mark_used(entry).await;
     }
@@ -83,16 +81,16 @@ pub(crate) async fn find(job: &Job, request: &Request) -> Result<Response, Error
 }
 
 /// The client explains a miss with this list when debug output is on.
-pub(crate) async fn list(job: &Job, request: &Request) -> Result<Response, Error> {
+pub(crate) fn list(job: &Job, request: &Request) -> Result<Response, Error> {
     let key = request.required("key")?;
-    let found = job.caches(|entry| entry.key.starts_with(&key)).await;
+    let found = job.caches(|entry| entry.key.starts_with(&key));
     let found: Vec<_> = found.iter().map(|entry| describe(job, entry)).collect();
     Ok(response::json(&json!({ "totalCount": found.len(), "artifactCaches": found })))
 }
 
 pub(crate) async fn download(job: &Job, digest: &str, request: &Request) -> Result<Response, Error> {
     let digest = hex::decode(digest).unwrap_or_default();
-    let found = job.caches(|entry| entry.digest[..] == digest).await;
+    let found = job.caches(|entry| entry.digest[..] == digest);
     let blob = found.first().ok_or_else(|| Error::NotFound("the cache".to_owned()))?.blob();
     Ok(response::download(request, blob.size, |range| job.storage.read(blob, range)).await?)
 }

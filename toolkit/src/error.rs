@@ -17,8 +17,8 @@ pub(crate) enum Error {
     )]
     Unauthenticated,
     /// The toolkit recognizes the words before the colon.
-    #[error("cache write denied: runs for forks, and runs without a ref, can only read caches")]
-    ReadOnly,
+    #[error("cache write denied: {0}")]
+    ReadOnly(#[from] caches::SaveDenied),
     #[error("cannot serve this method and path; docs/caches.md lists the services")]
     NoRoute,
     #[error("invalid request: {0}")]
@@ -62,7 +62,7 @@ impl Error {
         use IndexError::Refused;
         match self {
             Self::Unauthenticated => (StatusCode::UNAUTHORIZED, "unauthenticated"),
-            Self::ReadOnly => (StatusCode::FORBIDDEN, "permission_denied"),
+            Self::ReadOnly(_) => (StatusCode::FORBIDDEN, "permission_denied"),
             Self::NoRoute => (StatusCode::NOT_FOUND, "bad_route"),
             Self::NotFound(_) | Self::Index(Refused(Refusal::NotFound { .. })) => {
                 (StatusCode::NOT_FOUND, "not_found")

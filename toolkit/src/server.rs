@@ -122,7 +122,7 @@ impl Services {
         match (method.as_str(), &path[..]) {
             (method, ["build", _, name @ ..]) => build::serve(build, method, &name.join("/"), request).await,
             ("GET", ["_apis", "artifactcache", "cache"]) => caches::find(job, request).await,
-            ("GET", ["_apis", "artifactcache", "caches"]) => caches::list(job, request).await,
+            ("GET", ["_apis", "artifactcache", "caches"]) => caches::list(job, request),
             ("POST", ["_apis", "artifactcache", "caches"]) => caches::reserve(job, uploads, request).await,
             ("PATCH", ["_apis", "artifactcache", "caches", id]) => {
                 caches::add_chunk(job, uploads.get(id)?, request).await

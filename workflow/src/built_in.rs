@@ -15,8 +15,8 @@ pub fn input_names(what: Native) -> (&'static str, &'static str) {
     match what {
         Native::Checkout => (
             "repository ref token ssh-key ssh-known-hosts ssh-user persist-credentials path clean sparse-checkout \
-             sparse-checkout-cone-mode fetch-depth fetch-tags lfs submodules",
-            "allow-unsafe-pr-checkout ssh-strict set-safe-directory github-server-url show-progress filter",
+             sparse-checkout-cone-mode fetch-depth fetch-tags lfs submodules allow-unsafe-pr-checkout",
+            "ssh-strict set-safe-directory github-server-url show-progress filter",
         ),
         Native::Cache | Native::CacheRestore => {
             ("key path restore-keys lookup-only fail-on-cache-miss", of_caches)

@@ -7,15 +7,26 @@ use std::collections::BTreeSet;
 use std::borrow::Cow;
 use std::io::Read as _;
 
+use domain::Resource;
 use flate2::read::ZlibDecoder;
 use serde::{Deserialize, Serialize};
 
 use crate::expression::{Object, Value};
 
+/// The name of `cache-mode` in the stored contexts of a job. Expressions cannot use it.
+pub const CACHE_MODE: &str = "cache-mode";
+
 /// What is known about a run when its jobs are created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
+    /// Its name on its forge, as its clone URL has it.
     pub repository: String,
+    /// What else its forge may call it, by its registration.
+    pub other_names: Vec<String>,
+    /// Empty without a repository.
+    pub repository_id: String,
+    /// Empty if it is not known.
+    pub owner_id: String,
     pub workflow: String,
     pub run_id: String,
     /// The run's number among the runs of its workflow. While runs are created, the number of the first one,
@@ -67,14 +78,18 @@ pub fn github(event: &domain::Event, facts: &Facts) -> Object {
 pub(crate) fn github_with(event: &domain::Event, payload: Value, facts: &Facts) -> Object {
     let (git_ref, commit) = event.built();
     let (kind, ref_name) = named(git_ref);
-    // Prefer the full name from the forge.
-    let told = Some(of(&payload, &["repository", "full_name"])).filter(|name| name.contains('/'));
+    // The webhook only chooses among the names that an administrator has given, and their case.
+    let is_known = |name: &String| {
+        let mut known = facts.other_names.iter().chain([&facts.repository]);
+        name.contains('/') && known.any(|known| known.eq_ignore_ascii_case(name))
+    };
+    let told = Some(of(&payload, &["repository", "full_name"])).filter(is_known);
     let repository = told.as_ref().unwrap_or(&facts.repository);
     let base = event.base_ref.strip_prefix("refs/heads/").unwrap_or(&event.base_ref);
     let head = of(&payload, &["pull_request", "head", "ref"]);
     // Runs for forks use the workflow of the base branch. Its commit is not stored.
     let (workflow_at, workflow_sha) =
-        if event.from_fork { (event.base_ref.as_str(), "") } else { (git_ref, commit) };
+        if event.has_foreign_head() { (event.base_ref.as_str(), "") } else { (git_ref, commit) };
     let path = format!("{repository}/{}@{workflow_at}", facts.path);
     let host = facts.urls.server.split_once("://").map(|(_, host)| host);
     let texts = [
@@ -87,9 +102,9 @@ pub(crate) fn github_with(event: &domain::Event, payload: Value, facts: &Facts) 
         ("actor_id", &of(&payload, &["sender", "id"])),
         ("triggering_actor", facts.rerun_by.as_ref().unwrap_or(&event.sender)),
         ("repository", repository),
-        ("repository_id", &of(&payload, &["repository", "id"])),
+        ("repository_id", &facts.repository_id),
         ("repository_owner", repository.rsplit_once('/').map_or("", |(owner, _)| owner)),
-        ("repository_owner_id", &of(&payload, &["repository", "owner", "id"])),
+        ("repository_owner_id", &facts.owner_id),
         ("repositoryUrl", &host.map_or(String::new(), |host| format!("git://{host}/{repository}.git"))),
         ("workflow", &facts.workflow),
         ("workflow_ref", if facts.path.is_empty() { "" } else { &path }),
@@ -101,15 +116,15 @@ pub(crate) fn github_with(event: &domain::Event, payload: Value, facts: &Facts) 
         ("server_url", &facts.urls.server),
         ("api_url", &facts.urls.api),
         ("graphql_url", &facts.urls.graphql),
-        ("secret_source", if event.from_fork { "None" } else { "Actions" }),
+        ("secret_source", if event.may_use(Resource::Secrets) { "Actions" } else { "None" }),
         ("token", ""),
     ];
     let mut github = Object::default();
     for (name, value) in texts {
         github.insert(name, Value::text(value));
     }
-    // Forges do not report this.
-    github.insert("ref_protected", Value::Boolean(false));
+    let is_protected = event.verified.as_ref().is_some_and(|verified| verified.is_protected);
+    github.insert("ref_protected", Value::Boolean(is_protected));
     if facts.run_number > 0 {
         github.insert("run_number", Value::text(facts.run_number.to_string()));
     }
@@ -187,7 +202,16 @@ mod tests {
             graphql: String::new(),
         };
         let path = ".github/workflows/ci.yml".to_owned();
-        github(event, &Facts { repository: "team/app".to_owned(), path, urls, ..Facts::default() })
+        github(
+            event,
+            &Facts {
+                repository: "team/app".to_owned(),
+                repository_id: "3".to_owned(),
+                path,
+                urls,
+                ..Facts::default()
+            },
+        )
     }
 
     #[test]
@@ -197,7 +221,8 @@ mod tests {
             git_ref: git_ref.to_owned(),
             commit: commit.clone(),
             base_ref: "refs/heads/main".to_owned(),
-            payload: r#"{"sender":{"id":5},"repository":{"id":7,"owner":{"id":9}}}"#.to_owned(),
+            payload: r#"{"sender":{"id":5},"repository":{"id":7,"full_name":"pay/api","owner":{"id":9}}}"#
+                .to_owned(),
             from_fork,
             ..Event::of(kind)
         };
@@ -225,8 +250,8 @@ mod tests {
                 ("secret_source", if event.from_fork { "None" } else { "Actions" }),
                 ("run_attempt", "1"),
                 ("actor_id", "5"),
-                ("repository_id", "7"),
-                ("repository_owner_id", "9"),
+                ("repository_id", "3"),
+                ("repository_owner_id", ""),
                 ("repositoryUrl", "git://forge.example:8443/team/app.git"),
                 ("server_url", "https://forge.example:8443"),
                 ("api_url", "https://forge.example:8443/api/v3"),

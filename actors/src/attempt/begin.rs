@@ -47,7 +47,7 @@ impl Life {
         if let Some(end) = end.filter(|end| end.outcome == Outcome::Failed) {
             return Err(NoStart::Ended(end.outcome, end.reason.clone()));
         }
-        let devices = self.parts.devices(self.task.attempt.job, self.given.event.from_fork);
+        let devices = self.parts.devices(self.task.attempt.job, &self.given.event);
         self.given.containers.extras.devices =
             devices.map_err(|error| NoStart::Ended(error.outcome(), error.to_string()))?;
         self.prepare().await.map_err(|why| NoStart::Ended(Outcome::Lost, why))?;
@@ -64,7 +64,7 @@ impl Life {
         self.given.containers.extras.volumes.extend(tools);
         let (published, lines) = self.until(deadline, "fetching actions", self.bring_actions(source)).await?;
         self.published = published;
-        for line in lines {
+        for line in self.given.withheld.clone().into_iter().chain(lines) {
             self.tap.say(0, &line).await;
         }
         let paused = Instant::now();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use containers::Device;
-use domain::{JobId, Outcome};
+use domain::{Event, JobId, Outcome, Resource};
 
 use super::Parts;
 
@@ -22,7 +22,7 @@ pub(super) enum DeviceError {
     #[error("cannot use the device {id:?}: node.devices.{kind} no longer lists it")]
     Removed { kind: Arc<str>, id: Arc<str> },
     #[error(
-        "cannot give {kind} devices to a run for a fork: node.devices.{kind}.forks is false on this node"
+        "cannot give {kind} devices to a run for a fork or for Dependabot: node.devices.{kind}.forks is false on this node"
     )]
     Fork { kind: Arc<str> },
 }
@@ -37,12 +37,12 @@ impl DeviceError {
 }
 
 impl Parts {
-    pub(super) fn devices(&self, job: JobId, from_fork: bool) -> Result<BTreeSet<Device>, DeviceError> {
+    pub(super) fn devices(&self, job: JobId, event: &Event) -> Result<BTreeSet<Device>, DeviceError> {
         let find = |(kind, id): (Arc<str>, Arc<str>)| {
             let offered = self.options.devices.get(&kind);
             match offered.and_then(|offered| Some((offered.devices.get(&id)?, offered.forks))) {
                 None => Err(DeviceError::Removed { kind, id }),
-                Some((_, false)) if from_fork => Err(DeviceError::Fork { kind }),
+                Some((_, false)) if !event.may_use(Resource::Devices) => Err(DeviceError::Fork { kind }),
                 Some((device, _)) => Ok(device.clone()),
             }
         };

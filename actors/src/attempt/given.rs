@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use domain::{Action, AttemptId, ClusterState, Event, JobId, JobSpec, Native, Repo, RepoId, Variables};
+use domain::{
+    Action, AttemptId, ClusterState, Event, JobId, JobSpec, Native, Repo, RepoId, Resource, Variables,
+};
 use workflow::expression::Value;
 use workflow::steps;
 
@@ -42,6 +44,8 @@ pub(super) struct Given {
     pub(super) workspace: Workspace,
     /// The repository whose installed tools the job may use and change.
     pub(super) tools_of: Option<RepoId>,
+    /// Lines for the log about what the job would get in another run.
+    pub(super) withheld: Vec<String>,
     pub(super) event: Arc<Event>,
     pub(super) repo: Option<(RepoId, Repo)>,
     /// Whether the job gets the cache and artifact services.
@@ -138,7 +142,15 @@ impl Given {
             containers: JobContainers::default(),
             size,
             workspace: workspace.clone(),
-            tools_of: None,
+            tools_of: repo
+                .as_ref()
+                .map(|(id, _)| *id)
+                .filter(|_| run.event.may_use(Resource::InstalledTools)),
+            withheld: excluded_secrets(
+                &of_job,
+                &bytes.0,
+                state.contexts.get(&attempt.job).map_or("", |own| own),
+            ),
             event: Arc::clone(&run.event),
             repo: repo.clone(),
             has_toolkit: false,
@@ -153,20 +165,22 @@ impl Given {
         let course = steps::Course::new(given.course());
         let mut container = course.container(&spec.container)?;
         let services = course.services()?;
-        // Runs from forks get no named volumes, because later jobs of the repository would find their files
-        // there.
-        let of_volumes = run.repo.filter(|_| !run.event.from_fork);
-        // Only for the default branch: other branches may be less trusted, and could replace the tools.
-        let triggers = of_volumes.and_then(|repo| state.triggers.get(&repo));
-        given.tools_of =
-            of_volumes.filter(|_| triggers.is_some_and(|triggers| triggers.git_ref == run.event.git_ref));
-        let has_engine = !run.event.from_fork && repo.as_ref().is_some_and(|(_, repo)| *repo.docker);
+        let volumes = repo.as_ref().map(|(id, repo)| (*id, repo.volume_scope(&run.event)));
+        let wants_engine = repo.as_ref().is_some_and(|(_, repo)| *repo.docker);
+        let has_engine = wants_engine && run.event.may_use(Resource::Engine);
         if has_engine {
             engine::without_socket(&mut container);
             given.env.extend([engine::variable()]);
         }
         given.containers =
-            JobContainers::of(&container, &services, (size, &workspace), (of_volumes, has_engine))?;
+            JobContainers::of(&container, &services, (size, &workspace), (volumes, has_engine))?;
+        let level = run.event.trust();
+        if wants_engine && !has_engine {
+            given.withheld.push(format!("no Docker engine: runs of the trust level `{level}` get none"));
+        }
+        let temporary =
+            |name| format!("volume {name} is empty and ends with the job: this run's trust level is too low");
+        given.withheld.extend(given.containers.temporary_volumes.iter().map(temporary));
         given.size.has_memory_option = given.containers.extras.options.memory.is_some();
         if let Some(beside) = parts.executor.beside().filter(|_| spec.expressions) {
             let called = |part: &Part| beside.called(attempt, part, slot);
@@ -179,9 +193,10 @@ impl Given {
             false => container.image,
         };
         // Without expressions the log is not masked.
-        if let Some(access) = tokens.toolkit.filter(|_| spec.expressions) {
+        let caches = contexts::cache_access(&state, attempt.job).filter(|_| spec.expressions);
+        if let Some((access, caches)) = tokens.toolkit.zip(caches) {
             given.has_toolkit = true;
-            given.env.extend(access.variables(attempt, &run.event));
+            given.env.extend(access.variables(attempt, &caches));
             // No secret of a repository can have this name.
             given.secrets.insert("the runtime token".to_owned(), access.secret);
         }
@@ -232,11 +247,11 @@ impl Given {
         }
     }
 
-    /// The repository whose objects the container may see. Only if a step may check it out, and never for a
-    /// fork: its jobs see only the objects of what they check out.
+    /// The repository whose objects the container may see. Only if a step may check it out. Jobs of a low
+    /// level see only the objects of what they check out.
     pub(super) fn checked_out(&self) -> Option<RepoId> {
         let checks_out = |action: &Action| matches!(action, Action::Native { what: Native::Checkout, .. });
-        let sees = !self.event.from_fork && plan::may_have(&self.spec.steps, &checks_out);
+        let sees = self.event.may_use(Resource::GitObjects) && plan::may_have(&self.spec.steps, &checks_out);
         self.repo.as_ref().filter(|_| sees).map(|(id, _)| *id)
     }
 }
@@ -260,15 +275,27 @@ fn without(words: &str, secrets: &[String]) -> String {
     shown
 }
 
+/// A line for each secret that the job seems to ask for, but whose limits exclude its run.
+fn excluded_secrets(secrets: &JobSecrets, spec: &[u8], contexts: &str) -> Vec<String> {
+    if secrets.excluded.is_empty() {
+        return Vec::new();
+    }
+    let text = (String::from_utf8_lossy(spec) + contexts).to_ascii_uppercase();
+    let named = secrets.excluded.iter().filter(|name| text.contains(&format!("SECRETS.{name}")));
+    named
+        .map(|name| format!("secret {name} is left out: it is limited to other refs, events or workflows"))
+        .collect()
+}
+
 /// Whether debug lines are wanted. Set in a secret, as on GitHub.
 fn is_debugged(secrets: &BTreeMap<String, String>) -> bool {
     secrets.get("ACTIONS_STEP_DEBUG").is_some_and(|value| value == "true")
 }
 
-/// The secrets of a job's repository, by name. They enter a job only here. Runs from forks get none.
+/// The secrets of a job's repository, by name. They enter a job only here.
 fn secrets(parts: &Parts, state: &ClusterState, of: Option<(RepoId, JobId)>, event: &Event) -> JobSecrets {
     match (parts.secrets.get(), of) {
-        (Some(secrets), Some(of)) if !event.from_fork => secrets(state, of, event),
+        (Some(secrets), Some(of)) if event.may_use(Resource::Secrets) => secrets(state, of, event),
         _ => JobSecrets::default(),
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use domain::{Action, ActionSource, Event, Outcome, Runtime, StepSpec};
+use domain::{Action, ActionSource, Event, Outcome, RepoName, Runtime, StepSpec};
 use runtimes::Libc;
 use sources::{ActionRepository, CloneUrl};
 use storage::blobs::blocking;
@@ -100,6 +100,7 @@ pub(super) struct Supplier {
     pub(super) directories: Directories,
     /// Where the job sees its workspace.
     pub(super) workspace: String,
+    repo: Option<RepoName>,
     event: Arc<Event>,
     image: String,
     keeps_old_node: bool,
@@ -114,6 +115,7 @@ impl Life {
             published: self.parts.published.get_or_init(Published::none).clone(),
             directories: self.directories.clone(),
             workspace: self.given.workspace.path.clone(),
+            repo: self.given.repo.as_ref().map(|(_, repo)| repo.name.clone()),
             event: Arc::clone(&self.given.event),
             image: self.given.image.clone(),
             keeps_old_node: env
@@ -130,8 +132,7 @@ impl Life {
             self.given.tools_of.filter(|_| !is_taken && !Needed::of(&self.given.spec.steps).node.is_empty());
         let Some((repo, beside)) = repo.zip(self.parts.executor.beside()) else { return Ok(None) };
         let id = self.patiently(|| image.pull_again_for(|| beside.image_id(image.name))).await?;
-        let name = format!("troupe.tools-{}-{:.12}", self.task.slot, id.trim_start_matches("sha256:"));
-        Ok(Some(Volume { name: Some((repo, name)), path: TOOL_CACHE.to_owned(), read_only: false }))
+        Ok(Some(Volume::for_tools(repo, self.task.slot, &id, TOOL_CACHE)))
     }
 
     /// Fetches the actions that the job uses, and the Node.js that they need. Returns what the container must
@@ -185,7 +186,8 @@ impl Life {
 impl Supplier {
     /// The private repositories whose actions the job may use.
     pub(super) fn shared(&self) -> Vec<CloneUrl> {
-        published::shared(&self.parts.replica.state(), &self.parts.mirrors, &self.event)
+        let Some(repo) = &self.repo else { return Vec::new() };
+        published::shared(&self.parts.replica.state(), &self.parts.mirrors, repo, &self.event)
     }
 
     fn repository(&self, source: &ActionSource) -> Result<ActionRepository, String> {

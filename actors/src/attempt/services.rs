@@ -9,7 +9,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Action, AttemptId, Container, Fence, Outcome, RepoId, Resources, Runtime, Service};
+use domain::{
+    Action, AttemptId, Container, Fence, Outcome, RepoId, Resources, Runtime, Service, VolumeScope,
+};
 use tokio::time::Instant;
 use workflow::expression::Value;
 
@@ -46,6 +48,8 @@ pub(super) struct JobContainers {
     pub(super) credentials: Option<(String, String)>,
     /// A Docker engine for the job alone.
     pub(super) engine: Option<OwnEngine>,
+    /// Named volumes that the job gets only for itself.
+    pub(super) temporary_volumes: BTreeSet<String>,
     services: Vec<ServiceContainer>,
     /// The job names no container, so its services must be reachable at `localhost`, as on a machine where
     /// the engine publishes their ports.
@@ -70,7 +74,7 @@ impl JobContainers {
         own: &Container,
         services: &[Service],
         (size, workspace): (Size, &Workspace),
-        (repo, has_engine): (Option<RepoId>, bool),
+        (volumes, has_engine): (Option<(RepoId, VolumeScope)>, bool),
     ) -> Result<Self, String> {
         let named = |what: &str, error: Error| format!("{what}: {error}");
         let services: Vec<_> =
@@ -79,10 +83,12 @@ impl JobContainers {
         let count = 1 + services.len() as u32 + u32::from(has_engine);
         let (job, weight) =
             (size.limits, Some(size.reserved_cpu_millis / count).filter(|weight| *weight > 0));
-        let read = |container: &Container, is_service| {
+        let mut temporary_volumes = BTreeSet::new();
+        let mut read = |container: &Container, is_service| {
             let mut container = container.clone();
             let folders = Folder::take(&mut container, workspace, is_service)?;
-            Ok((Extras { cpu_weight_millis: weight, ..read(&container, repo)? }, folders))
+            let extras = read(&container, volumes, &mut temporary_volumes)?;
+            Ok((Extras { cpu_weight_millis: weight, ..extras }, folders))
         };
         let (mut extras, folders) = read(own, false).map_err(|e| named("container", e))?;
         let mut local_ports = LocalPorts::of(&services);
@@ -112,7 +118,16 @@ impl JobContainers {
             one.resources = share;
         }
         let (credentials, is_on_host) = (credentials(own), own.image.is_empty());
-        Ok(Self { extras, folders, resources, credentials, engine, services: all, is_on_host })
+        Ok(Self {
+            extras,
+            folders,
+            resources,
+            credentials,
+            engine,
+            temporary_volumes,
+            services: all,
+            is_on_host,
+        })
     }
 
     /// The credentials of a service that uses this image, if there are any.
@@ -181,10 +196,28 @@ impl LocalPorts {
     }
 }
 
-fn read(container: &Container, repo: Option<RepoId>) -> Result<Extras, Error> {
-    let volumes = container.volumes.iter().map(|text| Volume::parse(text, repo));
-    let options = options::parse(&container.options)?;
-    Ok(Extras { options, volumes: volumes.collect::<Result<_, _>>()?, ..Extras::default() })
+/// Adds the names of the volumes that end with the job to `temporary`.
+fn read(
+    container: &Container,
+    owner: Option<(RepoId, VolumeScope)>,
+    temporary: &mut BTreeSet<String>,
+) -> Result<Extras, Error> {
+    let mut extras = Extras { options: options::parse(&container.options)?, ..Extras::default() };
+    let (repo, scope) = owner.unzip();
+    let scope = scope.unwrap_or(VolumeScope::Job);
+    for text in &container.volumes {
+        let volume = Volume::parse(text, repo)?;
+        if let Some((_, name)) = volume.name.as_ref().filter(|_| scope == VolumeScope::Job)
+            && !temporary.insert(name.clone())
+        {
+            let why = format!(
+                "{name}: this run cannot share a volume, because its trust level is too low; use a folder of the workspace"
+            );
+            return Err(Error::NotAllowed { action: "mount a volume", why });
+        }
+        extras.volumes.push(volume.within(scope));
+    }
+    Ok(extras)
 }
 
 fn credentials(container: &Container) -> Option<(String, String)> {
@@ -375,10 +408,26 @@ mod tests {
             ..Container::default()
         };
         let services = [service("db", "postgres", "--memory 30m"), service("none", "", "--privileged")];
-        let found = JobContainers::of(&own, &services, (SIZE, &workspace), (Some(RepoId(1)), false))?;
+        let found = JobContainers::of(
+            &own,
+            &services,
+            (SIZE, &workspace),
+            (Some((RepoId(1), VolumeScope::Branches)), false),
+        )?;
         assert!(found.has_services() && found.services.len() == 1, "one without an image is none");
         assert_eq!((found.resources.memory_mib, found.services[0].resources.memory_mib), (70, 30));
         assert_eq!((found.extras.volumes.len(), found.credentials.is_some()), (1, true));
+        let sharing = [Service {
+            name: "db".to_owned(),
+            container: Container { image: "x".to_owned(), ..own.clone() },
+        }];
+        let of_fork = JobContainers::of(
+            &own,
+            &sharing,
+            (SIZE, &workspace),
+            (Some((RepoId(1), VolumeScope::Job)), false),
+        );
+        assert!(of_fork.is_err_and(|why| why.contains("cannot share a volume")));
         let bad = |service: Service| {
             JobContainers::of(&Container::default(), &[service], (SIZE, &workspace), (None, false))
                 .err()

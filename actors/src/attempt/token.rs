@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use domain::{AttemptId, Event};
+use domain::{AttemptId, Event, Resource};
 use forge::app::Permissions;
 use serde_json::Value as Json;
 use toolkit::Access;
@@ -63,7 +63,7 @@ impl Parts {
     }
 }
 
-/// The permissions in a job's contexts. Jobs for forks can only read.
+/// The permissions in a job's contexts. Some levels can only read.
 fn permissions(contexts: &str, event: &Event) -> Permissions {
     let contexts: Json = serde_json::from_str(contexts).unwrap_or_default();
     let mut permissions: Permissions = match contexts.get("permissions") {
@@ -77,7 +77,7 @@ fn permissions(contexts: &str, event: &Event) -> Permissions {
                 .collect()
         }
     };
-    if event.from_fork {
+    if !event.may_use(Resource::WritingToken) {
         permissions.values_mut().for_each(|level| "read".clone_into(level));
     }
     permissions

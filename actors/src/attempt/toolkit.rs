@@ -11,16 +11,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use containers::Mount;
-use domain::{Annotation, AttemptId, Event, Fence, Level, Outcome, RepoId, limits};
+use domain::{Annotation, AttemptId, Fence, Level, Outcome, limits};
 use futures::FutureExt;
 use init::wire::{TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
 use storage::blobs::blocking;
-use storage::caches::key;
+use storage::caches::CacheAccess;
 use toolkit::{Access, Job, Limits, Server};
-use workflow::contexts;
 
 use super::control::{Directories, INSIDE};
 use super::{Parts, kept, life};
+use crate::contexts;
 use crate::runner::work::{Finished, Task};
 
 /// Above the ports that Linux gives to outgoing connections.
@@ -30,16 +30,11 @@ const ACCESS: &str = "access.json";
 /// Runs an attempt with its services. Ad hoc jobs have none.
 pub(super) async fn run(parts: Arc<Parts>, task: Task) -> Finished {
     let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
-    let source = parts
-        .replica
-        .state()
-        .runs
-        .get(&attempt.job.run)
-        .and_then(|run| Some((run.repo?, Arc::clone(&run.event))));
+    let caches = contexts::cache_access(&parts.replica.state(), attempt.job);
     let mut server = None;
-    if let Some(source) = source {
+    if let Some(caches) = caches {
         let parts = Arc::clone(&parts);
-        match blocking(move || start(&parts, (attempt, fence), source)).await {
+        match blocking(move || start(&parts, (attempt, fence), caches)).await {
             Ok(started) => server = started,
             // Its container may be running, and may not need them.
             Err(error) if task.adopted => {
@@ -76,7 +71,7 @@ fn annotate(all: &mut Vec<Annotation>, message: String) {
 fn start(
     parts: &Arc<Parts>,
     (attempt, fence): (AttemptId, Fence),
-    (repo, event): (RepoId, Arc<Event>),
+    caches: CacheAccess,
 ) -> io::Result<Option<Server>> {
     let directories = Directories::of(parts.directory(attempt));
     let access = match stored_access(&directories)? {
@@ -90,12 +85,8 @@ fn start(
         cache_bytes: parts.options.cache.bytes,
         caches_quota: parts.caches_quota(),
     };
-    let scopes = {
-        let (parts, event) = (Arc::clone(parts), Arc::clone(&event));
-        async move { parts.cache_scopes(repo, &event).await }.boxed().shared()
-    };
     let (storage, directory) = (parts.storage.clone(), directories.toolkit.clone());
-    let job = Job { storage, attempt, fence, repo, event, scopes, access, limits, directory };
+    let job = Job { storage, attempt, fence, caches, access, limits, directory };
     Server::start(job, &mounted(&directories).join(TOOLKIT_SOCKET)).map(Some)
 }
 
@@ -141,17 +132,4 @@ fn mounted(directories: &Directories) -> PathBuf {
 /// The whole directory, because a restarted node makes a new socket.
 pub(super) fn mount(directories: &Directories) -> Mount {
     Mount::readable(mounted(directories), format!("{INSIDE}/{TOOLKIT}"))
-}
-
-impl Parts {
-    /// The refs whose caches a run can use.
-    pub(super) async fn cache_scopes(&self, repo: RepoId, event: &Event) -> Vec<String> {
-        let told = contexts::of(&contexts::payload(event), &["repository", "default_branch"]);
-        let default = match told.as_str() {
-            // Without a mirror on this node, the default branch is unknown.
-            "" => self.mirrors.default_branch(repo).await.unwrap_or_default(),
-            _ => told,
-        };
-        key::scopes(event, &default)
-    }
 }

@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{AttemptId, ClusterState, FirstRun, JobId, Repo, Run, RunId, Variables};
+use domain::{AttemptId, CacheMode, ClusterState, FirstRun, JobId, Repo, RepoId, Run, RunId, Variables};
+use forge::Forge;
 use serde_json::{Map, Value as Json, json};
+use storage::caches::CacheAccess;
 use workflow::contexts;
 use workflow::expression::{Object, Value};
 use workflow::steps::from_json;
@@ -46,16 +48,38 @@ pub struct Facts<'a> {
 /// The facts about a run that every node knows from the replicated state.
 pub fn known(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::Facts {
     contexts::Facts {
-        repository: repo.map(urls::repository).unwrap_or_default(),
         workflow: run.name.to_string(),
         run_id: run.github_id(id, first),
         run_number: first.map_or(run.number_of_workflow(), |first| first.number),
         run_attempt: 1 + first.map_or(0, |first| first.attempts),
         path: run.path.to_string(),
         rerun_by: run.rerun_by.as_deref().map(str::to_owned),
-        urls: repo.map(urls::of).unwrap_or_default(),
+        ..run.repo.zip(repo).map(|(id, repo)| of_repository(id, repo)).unwrap_or_default()
+    }
+}
+
+/// The facts that follow from a repository's registration.
+pub fn of_repository(id: RepoId, repo: &Repo) -> contexts::Facts {
+    let is_own =
+        |forge: &Forge| repo.access.status.as_ref().is_some_and(|status| status.forge == forge.as_str());
+    // The clone URL of a forge below a path has more parts than its names.
+    let in_api = Forge::ALL.into_iter().find(is_own).map(|forge| urls::name_at_forge(repo, forge));
+    contexts::Facts {
+        repository: urls::repository(repo),
+        other_names: in_api.into_iter().chain([repo.name.to_string()]).collect(),
+        repository_id: repo.trust.forge_id.unwrap_or(id.numeric()).to_string(),
+        owner_id: repo.trust.forge_owner_id.map(|id| id.to_string()).unwrap_or_default(),
+        urls: urls::of(repo),
         ..contexts::Facts::default()
     }
+}
+
+/// What a job may do with the caches of its repository. None if it has no repository.
+pub fn cache_access(state: &ClusterState, job: JobId) -> Option<CacheAccess> {
+    let run = state.runs.get(&job.run)?;
+    let own = state.contexts.get(&job).and_then(|own| serde_json::from_str::<Json>(own).ok());
+    let stated = own.and_then(|own| CacheMode::named(own.get(contexts::CACHE_MODE)?.as_str()?));
+    Some(CacheAccess::new(state, run.repo?, &run.event, stated))
 }
 
 /// The labels of all members.
@@ -80,8 +104,9 @@ pub fn of_job(
     if let Some(own) = state.contexts.get(&job).filter(|own| !own.is_empty()) {
         let mut own: Map<String, Json> = serde_json::from_str(own)
             .map_err(|error| format!("cannot read the contexts of job {job}: {error}"))?;
-        // They are for the node that makes the token.
+        // These two are for the node.
         own.remove("permissions");
+        own.remove(contexts::CACHE_MODE);
         // A called workflow has only the secrets that its caller passed.
         given = own.remove("secrets");
         all.extend(own);

@@ -2,6 +2,7 @@
 //! address that these do not contain.
 
 use domain::Repo;
+use forge::Forge;
 use url::Url;
 use workflow::contexts::Urls;
 
@@ -13,6 +14,30 @@ pub fn of(repo: &Repo) -> Urls {
 /// owner, its name in Troupe.
 pub fn repository(repo: &Repo) -> String {
     named(&repo.clone_url).unwrap_or_else(|| repo.name.to_string())
+}
+
+/// The repository's name in the API of its forge.
+pub fn name_at_forge(repo: &Repo, forge: Forge) -> String {
+    api_name(repo.name.as_str(), &repo.clone_url, forge)
+}
+
+/// The name is the path of the clone URL. Bitbucket Data Center has one part before it (`scm`), and only
+/// GitLab has more than two parts. If the name in this cluster is the end of that path, it is used instead.
+fn api_name(name: &str, clone_url: &str, forge: Forge) -> String {
+    let path = match clone_url.split_once("://") {
+        Some((_, rest)) => rest.split_once('/').map_or("", |(_, path)| path),
+        None => clone_url,
+    };
+    let path = path.trim_end_matches('/').trim_end_matches(".git").trim_matches('/');
+    let is_end = path.strip_suffix(name).is_some_and(|before| before.is_empty() || before.ends_with('/'));
+    if name.contains('/') && is_end {
+        return name.to_owned();
+    }
+    let parts: Vec<&str> = path.split('/').collect();
+    match forge {
+        Forge::GitLab => path.to_owned(),
+        _ => parts[parts.len().saturating_sub(2)..].join("/"),
+    }
 }
 
 /// The host in a clone URL, also of the form `git@HOST:PATH`.
@@ -89,6 +114,22 @@ mod tests {
             ("git://127.0.0.1/demo", None),
         ] {
             assert_eq!(named(clone_url).as_deref(), wanted, "{clone_url}");
+        }
+    }
+
+    #[test]
+    fn name_at_forge_comes_from_the_clone_url() {
+        for (name, url, forge, wanted) in [
+            ("app", "https://github.com/team/app.git", Forge::GitHub, "team/app"),
+            ("team/app", "https://github.com/team/app", Forge::GitHub, "team/app"),
+            ("app", "ssh://git@h:7999/TEAM/app.git", Forge::BitbucketDataCenter, "TEAM/app"),
+            ("app", "https://h/scm/team/app.git", Forge::BitbucketDataCenter, "team/app"),
+            ("app", "https://h/group/sub/app.git/", Forge::GitLab, "group/sub/app"),
+            ("sub/app", "https://h/gitlab/sub/app.git", Forge::GitLab, "sub/app"),
+            ("b/app", "https://h/team/club/app.git", Forge::GitLab, "team/club/app"),
+            ("other/name", "https://codeberg.org/team/app.git", Forge::Forgejo, "team/app"),
+        ] {
+            assert_eq!(api_name(name, url, forge), wanted, "{name} {url}");
         }
     }
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use super::outbox::name_at_forge;
+use crate::contexts::urls::name_at_forge;
 use crate::post::Post;
 use vault::Purpose;
 

@@ -161,6 +161,8 @@ mod tests {
             public_badges: false.into(),
             over: None,
             checks: Default::default(),
+            trust: Default::default(),
+            renamed: false.into(),
         };
         let secret = |name: &str, value| Command::PutSecret { repo: RepoId(1), name: name.to_owned(), value };
         let odd = seal(Purpose::Jobs("OTHER"), "x")?;

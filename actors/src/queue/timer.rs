@@ -82,8 +82,10 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
                 Some(Ok(Reply::Refused(refusal))) => {
                     tracing::debug!(%job, %refusal, "backoff of a job had already ended")
                 }
-                Some(Ok(_)) => tracing::info!(%job, "retrying a failed job"),
-                Some(Err(error)) => tracing::debug!(%job, %error, "failed to retry a job; trying again"),
+                Some(Ok(_)) => tracing::info!(%job, "ended the wait of a job"),
+                Some(Err(error)) => {
+                    tracing::debug!(%job, %error, "failed to end the wait of a job; trying again")
+                }
             }
         }
         if swept.is_none_or(|at: Instant| at.elapsed() >= MAX_SLEEP) {

@@ -16,7 +16,7 @@ use workflow::NoFiles;
 use workflow::contexts::Facts;
 
 use crate::clock;
-use crate::contexts::{needs, urls};
+use crate::contexts::{self, needs};
 use crate::isolation::Isolation;
 use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::mint::Mint;
@@ -35,6 +35,7 @@ mod retry;
 mod room;
 mod skip;
 mod subject;
+mod trust;
 
 use ending::{Ending, Trouble};
 use files::AtCommit;
@@ -105,6 +106,8 @@ struct Files {
     isolation: Isolation,
     /// Why the pull request cannot be merged.
     conflict: Option<String>,
+    /// Each with the path of its workflow, or None for all runs.
+    warnings: Vec<(Option<String>, String)>,
     _room: Reservation,
 }
 
@@ -129,10 +132,15 @@ impl Workflows {
         if let Some(trouble) = files.around.trouble() {
             return Err(trouble);
         }
-        let runs = match &files.conflict {
+        let mut runs: Vec<_> = match &files.conflict {
             Some(why) => runs.into_iter().map(|run| merging::conflicted(run, why)).collect(),
             None => runs,
         };
+        for run in &mut runs {
+            let own =
+                files.warnings.iter().filter(|(path, _)| path.as_ref().is_none_or(|path| *path == run.path));
+            run.warnings.extend(own.map(|(_, warning)| warning.clone()));
+        }
         let reason = if runs.is_empty() { "no workflow at its commit runs for this event" } else { "" };
         // Files that never name `run_number` but reach it in another way get the number that is next now.
         let around = Arc::clone(&files.around);
@@ -244,6 +252,7 @@ async fn expanded(
         triggers: triggers.clone().map(|triggers| triggers.for_release(state.release)),
         numbers_from: counts.then(|| next_number(state, repo)),
         merge: event.merge.clone(),
+        verified: event.verified.clone(),
     })
 }
 
@@ -272,16 +281,18 @@ fn ended(
         triggers: None,
         numbers_from: None,
         merge: None.into(),
+        verified: None.into(),
     })
 }
 
 /// Returns the same expansion with a single run instead of all its runs.
 fn with_one_run(command: &Command) -> Option<impl FnOnce(NewRun) -> Command + use<>> {
-    let Command::ExpandDelivery { delivery, fence, commit, git_ref, payload, .. } = command else {
+    let Command::ExpandDelivery { delivery, fence, commit, git_ref, payload, verified, .. } = command else {
         return None;
     };
     let (delivery, fence) = (*delivery, *fence);
     let (commit, git_ref, payload) = (commit.clone(), git_ref.clone(), payload.clone());
+    let verified = verified.clone();
     Some(move |run| Command::ExpandDelivery {
         delivery,
         fence,
@@ -293,6 +304,7 @@ fn with_one_run(command: &Command) -> Option<impl FnOnce(NewRun) -> Command + us
         triggers: None,
         numbers_from: None,
         merge: None.into(),
+        verified,
     })
 }
 
@@ -338,6 +350,9 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         return Ok(Read { event, workflows: Workflows::Nothing(why), triggers: None });
     }
     event.commit = commit;
+    let warning = (git_ref.is_empty() && !event.git_ref.is_empty()).then(|| {
+        format!("this run has no ref: the event names {}, which does not contain its commit", event.git_ref)
+    });
     if !event.git_ref.starts_with("refs/") {
         if event.kind == EventKind::WorkflowDispatch {
             event.payload = payloads::with_ref(&event.payload, &git_ref);
@@ -349,8 +364,7 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     }
     // Strangers must not decide what runs here, so a pull request from a fork uses the workflows of its
     // target branch.
-    let is_strangers =
-        event.kind.is_of_pull_request() && (event.from_fork || !is_own) && event.merge.is_none();
+    let is_strangers = (event.has_foreign_head() || !is_own) && event.merge.is_none();
     let mut conflict = None;
     if builds_merge && is_own && event.merge.is_none() {
         match merging::trial(mirrors, &event, source, since).await? {
@@ -365,6 +379,10 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     let head = subject::head(&event, source, is_own);
     if !is_own {
         event.commit.clone_from(&at);
+    }
+    if state.release >= Release::THIRD {
+        let verified = trust::verify(state, mirrors, repo, &event, source("", "")).await?;
+        event.verified = Some(Arc::new(verified)).into();
     }
     let (files, room) = match sources.workflows(delivery.repo, &at).await {
         // Trying again would not help, so create a failed run that the person who pushed can see.
@@ -391,24 +409,24 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         event = sources.isolation.run(FillInputs { event, workflow: bytes }, Arc::new(NoFiles)).await?;
     }
     let facts = Facts {
-        repository: urls::repository(repo),
-        urls: urls::of(repo),
         variables: needs::variables(state, Some(delivery.repo)),
-        labels: crate::contexts::labels(state),
-        ..Facts::default()
+        labels: contexts::labels(state),
+        ..contexts::of_repository(delivery.repo, repo)
     };
     use EventKind::{RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
     if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun) {
         let default = mirrors.default_branch(delivery.repo).await?;
         event.payload = payloads::with_repository(&event.payload, &facts, &default).unwrap_or(event.payload);
     }
-    let shared = published::shared(state, mirrors, &event);
+    let shared = published::shared(state, mirrors, &repo.name, &event);
     let pins = Pins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
     let around = AtCommit::new(mirrors.clone(), pins, (delivery.repo, at), Arc::clone(&files), event.clone());
     let around = Arc::new(around.with_head(head));
     let only_path = Arc::clone(&delivery.only_path);
+    let warnings =
+        warning.map(|text| (None, text)).into_iter().chain(trust::unknown_ids(repo, &files)).collect();
     let task = Expand { files, event: event.clone(), only_path, facts, release: state.release };
-    let files = Files { task, around, isolation: sources.isolation.clone(), conflict, _room: room };
+    let files = Files { task, around, isolation: sources.isolation.clone(), conflict, warnings, _room: room };
     Ok(Read { event, workflows: Workflows::Files(files.into()), triggers })
 }
 

@@ -83,7 +83,14 @@ jobs:
     let server = PrivateGit::start(workflow, "x-access-token", "t0ken").unwrap();
     add_library(&server);
     git(&server.repo(), &["-c", "protocol.file.allow=always", "submodule", "add", "-q", "../lib"]).unwrap();
-    register_with(&node, server.url().replace("//", "//x-access-token:t0ken@"), domain::Checks::default());
+    node.raise_release().await;
+    let trust = domain::TrustSettings { submodules: Some(Vec::new()), ..Default::default() };
+    register_trusting(
+        &node,
+        server.url().replace("//", "//x-access-token:t0ken@"),
+        domain::Checks::default(),
+        trust,
+    );
     let log = node.build(1, server.commit("README", "").unwrap()).await;
     assert!(log.ends_with("branch\n"), "{log}");
     node.end().await;

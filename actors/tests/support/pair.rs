@@ -115,7 +115,6 @@ pub fn event(kind: EventKind, git_ref: &str, base_ref: &str) -> Event {
         base_ref: base_ref.to_owned(),
         commit: "c".repeat(40),
         sender: "ada".to_owned(),
-        payload: r#"{"repository":{"default_branch":"main"}}"#.to_owned(),
         ..Event::of(kind)
     }
 }
@@ -152,6 +151,8 @@ impl Pair {
             public_badges: false.into(),
             over: None,
             checks: Default::default(),
+            trust: Default::default(),
+            renamed: false.into(),
         });
         let shelves = Arc::new(Shelves::default());
         let nodes = [1, 2].map(|n| Node::new(kind, id(n), n, &copy, &shelves));
@@ -202,10 +203,11 @@ impl Pair {
             git_ref,
             payload,
             runs,
-            triggers: None,
+            triggers: Some(domain::Triggers { git_ref: "refs/heads/main".to_owned(), ..Default::default() }),
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),
+            verified: None.into(),
         });
         run
     }

@@ -207,6 +207,8 @@ impl Rig {
             public_badges: false.into(),
             over: None,
             checks: Default::default(),
+            trust: Default::default(),
+            renamed: false.into(),
         });
         let (key, only_path) = (String::new(), String::new());
         self.copy.apply(Command::AcceptDelivery {
@@ -235,6 +237,7 @@ impl Rig {
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),
+            verified: None.into(),
         });
         self.attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
         self.fence = place(&self.copy, self.attempt, self.node);

@@ -15,6 +15,8 @@ pub enum Hold {
     RunGroup,
     /// The job's environment requires a review.
     Review,
+    /// The job's environment has a wait timer.
+    WaitTimer,
     /// The job failed and waits for its next try.
     Backoff,
     /// The job's matrix already runs as many jobs as it may.
@@ -31,6 +33,7 @@ impl Hold {
             Self::Approval => "its run comes from a fork and waits for approval",
             Self::RunGroup => "its run waits for another of its concurrency group",
             Self::Review => "it waits until somebody approves it for its environment",
+            Self::WaitTimer => "it waits for the timer of its environment",
             Self::Backoff => "it failed and is tried again after a while",
             Self::Parallel => "as many jobs of its matrix run as max-parallel allows",
             Self::JobGroup => "it waits for another of its concurrency group",
@@ -57,7 +60,7 @@ impl ClusterState {
             return Some(Hold::Review);
         }
         if self.backoffs.contains(&id) {
-            return Some(Hold::Backoff);
+            return Some(if job.attempts == 0 { Hold::WaitTimer } else { Hold::Backoff });
         }
         if self.is_full(id, job) {
             return Some(Hold::Parallel);
@@ -93,8 +96,11 @@ impl ClusterState {
 impl Applying<'_> {
     /// Begins a job, unless something holds it.
     pub(super) fn admit(&mut self, id: JobId) {
-        if self.end_without_labels(id) {
+        if self.end_without_labels(id) || self.fail_unless_ref_is_listed(id) {
             return;
+        }
+        if !self.state.unapproved.contains(&id.run) && !self.state.waits_in_its_group(id.run) {
+            self.start_wait_timer(id);
         }
         let hold = self.state.hold(id);
         let held = hold.is_some() || !self.claim_of_job(id);

@@ -3,7 +3,7 @@
 
 use super::members::was_removed;
 use super::{Answer, Applying, invalid, not_found};
-use crate::{CacheEntry, CacheId, ClusterState, NodeId, Place, Reply, RepoId, limits, shared};
+use crate::{CacheEntry, CacheId, ClusterState, NodeId, Place, Reply, RepoId, TrustLevel, limits, shared};
 
 impl Applying<'_> {
     pub(super) fn put_cache(&mut self, repo: RepoId, entry: &CacheEntry, most_bytes: u64) -> Answer {
@@ -24,7 +24,7 @@ impl Applying<'_> {
             return Err(was_removed(entry.node, "keeping a cache"));
         }
         let id = entry.id(repo);
-        if !self.state.caches.get(&id).is_some_and(|there| self.state.can_be_had(there)) {
+        if !self.state.has_cache(&id, *entry.trust) {
             let now = self.state.now;
             self.state.use_blob(entry.blob(), entry.node);
             self.remove_cache(&id);
@@ -106,6 +106,12 @@ impl ClusterState {
             Some(copies) => copies.places.iter().any(|place| self.is_live(*place)),
             None => self.is_live(Place::Node(entry.node)),
         }
+    }
+
+    /// Whether there is a cache that a run of this level cannot replace.
+    #[must_use]
+    pub fn has_cache(&self, id: &CacheId, level: Option<TrustLevel>) -> bool {
+        self.caches.get(id).is_some_and(|there| self.can_be_had(there) && !there.yields_to(level))
     }
 
     /// The caches of a repository.

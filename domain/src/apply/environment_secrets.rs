@@ -68,8 +68,10 @@ impl Later for RemoveEnvironmentSecret {
 
     fn apply(&self, applying: &mut Applying<'_>) -> Answer {
         let (repo, environment) = key(self.repo, &self.environment);
-        let gone = applying.state.environment_secrets.remove(&(repo, environment, shared(&self.name)));
-        gone.map(|_| Reply::Done).ok_or_else(|| not_found("secret", &self.name))
+        let id = (repo, environment, shared(&self.name));
+        applying.state.environment_secrets.remove(&id).ok_or_else(|| not_found("secret", &self.name))?;
+        applying.state.secret_limits.remove(&id);
+        Ok(Reply::Done)
     }
 }
 
@@ -83,6 +85,7 @@ impl Applying<'_> {
             of_repo.filter(|id| environment.as_ref().is_none_or(|of| id.1 == *of)).cloned().collect();
         for id in gone {
             self.state.environment_secrets.remove(&id);
+            self.state.secret_limits.remove(&id);
         }
     }
 }

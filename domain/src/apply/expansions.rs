@@ -5,9 +5,19 @@ use std::sync::Arc;
 use super::runs::Origin;
 use super::{Answer, Applying, clipped, not_found, wrong_state};
 use crate::{
-    Added, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun, NodeId,
-    Refusal, Reply, RunId, Timestamp, Triggers, limits,
+    Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun, NodeId, Refusal,
+    Reply, RunId, Timestamp, Triggers, Verified, limits,
 };
+
+/// The fields of an event that its expansion completes.
+#[derive(Clone, Copy)]
+pub(super) struct Found<'a> {
+    pub(super) commit: &'a str,
+    pub(super) git_ref: &'a str,
+    pub(super) payload: &'a str,
+    pub(super) merge: &'a Option<Arc<Merge>>,
+    pub(super) verified: &'a Option<Arc<Verified>>,
+}
 
 impl Applying<'_> {
     pub(super) fn assign_expansion(&mut self, id: DeliveryId, node: NodeId) -> Answer {
@@ -47,7 +57,7 @@ impl Applying<'_> {
         &mut self,
         id: DeliveryId,
         fence: Fence,
-        (commit, git_ref, payload, merge): (&str, &str, &str, Added<3, Option<Arc<Merge>>>),
+        Found { commit, git_ref, payload, merge, verified }: Found<'_>,
         (runs, reason, numbers_from): (&[NewRun], &str, Option<u64>),
         triggers: Option<&Triggers>,
     ) -> Answer {
@@ -72,7 +82,8 @@ impl Applying<'_> {
         {
             found.clone_into(field);
         }
-        let event = Arc::new(Event { merge, ..event });
+        let event =
+            Arc::new(Event { merge: merge.clone().into(), verified: verified.clone().into(), ..event });
         for run in runs {
             let number = self.take_number(Some(delivery.repo));
             let origin = Origin {

@@ -81,6 +81,7 @@ impl Applying<'_> {
                 self.effects.push(Effect::JobFinished { job: id, outcome });
                 self.notice_job(id);
                 self.state.backoffs.remove(&id);
+                self.state.wait_timers.remove(&id);
                 self.end_review(id);
                 if let Some(of) = &was.concurrency {
                     self.leave(Claimant { run: id.run, job: Some(id.index) }, of);

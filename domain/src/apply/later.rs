@@ -24,6 +24,7 @@ use super::releases::RaiseRelease;
 use super::resealing::Reseal;
 use super::reserving::{EndReservation, Reserve};
 use super::rules::{PutRule, RemoveRule, ResealRule};
+use super::secret_limits::PutLimitedSecret;
 use super::sessions::{CloseSession, OpenSession};
 use super::settings::{AdoptSettings, AnnounceSettings};
 use super::{Answer, Applying};
@@ -81,6 +82,7 @@ later! {
     CancelDelivery, ForgetLostOutput,
     AnnounceSettings, AdoptSettings, ReportStatus, RecordBackup,
     ExpireJobs, JobStatusSent, PutEnvironmentVariable, RemoveEnvironmentVariable,
+    PutLimitedSecret,
 }
 
 impl LaterCommand {

@@ -17,6 +17,7 @@ mod cluster;
 mod copies;
 mod deciding;
 mod deliveries;
+mod environment_rules;
 mod environment_secrets;
 mod environment_variables;
 mod environments;
@@ -54,6 +55,7 @@ mod retrying;
 mod reviews;
 mod rules;
 mod runs;
+mod secret_limits;
 mod secrets;
 mod sessions;
 mod settings;
@@ -86,6 +88,7 @@ pub use rerun_plan::RerunScope;
 pub use resealing::Reseal;
 pub use reserving::{EndReservation, Reserve};
 pub use rules::{PutRule, RemoveRule, ResealRule};
+pub use secret_limits::{PutLimitedSecret, SecretLimits};
 pub use sessions::{CloseSession, OpenSession, Session};
 pub use settings::{AdoptSettings, AnnounceSettings};
 
@@ -186,6 +189,8 @@ impl Applying<'_> {
                 shares_actions,
                 public_badges,
                 checks,
+                trust,
+                renamed,
                 over,
             } => {
                 let (webhook_secret, access) = (webhook_secret.clone(), access.clone());
@@ -206,8 +211,9 @@ impl Applying<'_> {
                     shares_actions,
                     public_badges: *public_badges,
                     checks: *checks,
+                    trust: trust.clone(),
                 };
-                self.put_repo(*id, repo, *over)
+                self.put_repo(*id, repo, *over, **renamed)
             }
             Command::RemoveRepo { id } => self.remove_repo(*id),
             Command::AcceptDelivery { id, repo, key, digest, event, only_path } => {
@@ -225,8 +231,9 @@ impl Applying<'_> {
                 triggers,
                 numbers_from,
                 merge,
+                verified,
             } => {
-                let found = (commit.as_str(), git_ref.as_str(), payload.as_str(), merge.clone());
+                let found = expansions::Found { commit, git_ref, payload, merge, verified };
                 let made = (runs.as_slice(), reason.as_str(), *numbers_from);
                 self.expand_delivery(*delivery, *fence, found, made, triggers.as_ref())
             }
@@ -267,8 +274,14 @@ impl Applying<'_> {
             }
             Command::PutVariable { repo, name, value } => self.put_variable(*repo, name, value),
             Command::RemoveVariable { repo, name } => self.remove_variable(*repo, name),
-            Command::PutEnvironment { repo, name, approval, prevent_self_review } => {
-                self.put_environment(*repo, name, (*approval, **prevent_self_review))
+            Command::PutEnvironment { repo, name, approval, prevent_self_review, refs, wait_seconds } => {
+                let rules = environments::NewRules {
+                    approval: *approval,
+                    prevent_self_review: **prevent_self_review,
+                    refs: refs.as_deref(),
+                    wait_seconds: **wait_seconds,
+                };
+                self.put_environment(*repo, name, rules)
             }
             Command::RemoveEnvironment { repo, name } => self.remove_environment(*repo, name),
             Command::ReviewJob { job, approve, sender } => self.review_job(*job, *approve, sender),

@@ -204,12 +204,6 @@ impl Rule {
     }
 }
 
-impl Event {
-    fn concerns_pull_request(&self) -> bool {
-        self.kind.is_of_pull_request() || self.kind == EventKind::PullRequestTarget || self.from_fork
-    }
-}
-
 fn short(text: &str) -> String {
     text.chars().take(255).collect()
 }

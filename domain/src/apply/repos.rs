@@ -1,12 +1,12 @@
 //! Registers, changes and removes repositories.
 
-use super::{Answer, Applying, invalid, not_found, wrong_state};
+use super::{Answer, Applying, environments, invalid, not_found, wrong_state};
 use crate::{CloneAs, Fence, Reply, Repo, RepoId, limits};
 
 impl Applying<'_> {
     /// Registers a repository, or changes the one with this name. If `over` is set, the repository must still
     /// have that version.
-    pub(super) fn put_repo(&mut self, id: RepoId, new: Repo, over: Option<Fence>) -> Answer {
+    pub(super) fn put_repo(&mut self, id: RepoId, new: Repo, over: Option<Fence>, renamed: bool) -> Answer {
         if new.clone_url.is_empty() || new.clone_url.len() > 2048 {
             return Err(invalid("clone_url", "1 to 2048 bytes are allowed"));
         }
@@ -27,6 +27,7 @@ impl Applying<'_> {
                 return Err(invalid(field, why));
             }
         }
+        new.trust.check().map_err(|(field, why)| invalid(field, why))?;
         let existing = self.state.repo_names.get(&new.name).copied();
         let target = existing.unwrap_or(id);
         if existing.is_none() && self.state.repos.contains(&id) {
@@ -43,7 +44,10 @@ impl Applying<'_> {
         }
         let next_number = before.map_or(new.next_number, |repo| repo.next_number);
         let created_at = before.map_or(new.created_at, |repo| repo.created_at);
-        let moved = before.is_some_and(|repo| !is_same_source(&repo.clone_url, &new.clone_url));
+        let moved = !renamed && before.is_some_and(|repo| !is_same_source(&repo.clone_url, &new.clone_url));
+        if moved && self.is_third() {
+            return self.replace_repo(target, id, new);
+        }
         if moved && self.is_second() {
             // Otherwise anyone who can push to the new source could read the secrets.
             self.forget_secrets(target);
@@ -57,6 +61,21 @@ impl Applying<'_> {
             self.state.regroup();
         }
         Ok(Reply::Repo { id: target, existed: existing.is_some() })
+    }
+
+    /// Another source is another repository. Its new id keeps it from the mirrors, caches, volumes and runs of the old one.
+    fn replace_repo(&mut self, old: RepoId, id: RepoId, new: Repo) -> Answer {
+        if id != old && self.state.repos.contains(&id) {
+            return Err(invalid("id", "belongs to another repository"));
+        }
+        // Their rules give no right, and nobody expects a deployment to lose its review.
+        let environments: Vec<_> = self.state.environments_of(old).cloned().collect();
+        self.remove_repo(old)?;
+        self.put_repo(id, new, None, false)?;
+        for environment in environments {
+            self.state.environments.insert(environments::key(id, &environment.name), environment);
+        }
+        Ok(Reply::Repo { id, existed: true })
     }
 
     pub(super) fn remove_repo(&mut self, id: RepoId) -> Answer {

@@ -6,8 +6,8 @@ use super::rerun_plan::{Fate, RerunScope};
 use super::runs::{Origin, Repeats};
 use super::{Answer, Applying, invalid, not_found, wrong_state};
 use crate::{
-    Added, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal, Reply, Run,
-    RunId, SpecBytes, limits,
+    Added, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal, Release, Reply,
+    Run, RunId, SpecBytes, limits,
 };
 
 impl ClusterState {
@@ -16,6 +16,10 @@ impl ClusterState {
         let run = self.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_none() || run.jobs == 0 {
             let state = if run.jobs == 0 { "without jobs (push again)" } else { "not finished" };
+            return Err(wrong_state(format!("run {id}"), state, "running it again"));
+        }
+        if self.release >= Release::THIRD && run.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
+            let state = "of a repository that was removed, or replaced by another source";
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }
         Ok(run)

@@ -26,11 +26,11 @@ impl Applying<'_> {
         true
     }
 
-    /// Lets a failed job continue after it has waited long enough.
+    /// Lets a job continue after it has waited long enough.
     pub(super) fn end_backoff(&mut self, id: JobId) -> Answer {
         let until = *self.state.backoffs.get(&id).ok_or_else(|| not_found("backoff of job", id))?;
         if until > self.state.now {
-            return Err(invalid("job", format!("{id} is tried again in {} ms", until.0 - self.state.now.0)));
+            return Err(invalid("job", format!("{id} must wait for {} ms", until.0 - self.state.now.0)));
         }
         self.state.backoffs.remove(&id);
         self.settle(id.run);

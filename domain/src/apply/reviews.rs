@@ -1,6 +1,5 @@
 //! Holds the jobs of environments that require a review until somebody approves or rejects them.
 
-use super::environments::key;
 use super::{Answer, Applying, clipped, invalid, not_found, wrong_state};
 use crate::{
     Claimant, ClusterState, Hold, Job, JobChange, JobId, JobState, Outcome, Reply, RepoId, Review, Run,
@@ -91,9 +90,8 @@ impl Applying<'_> {
 impl ClusterState {
     /// Whether a job's environment requires an approval that the job does not have yet.
     pub(crate) fn waits_for_review(&self, id: JobId, job: &Job, run: &Run) -> bool {
-        let environment = job.environment.as_deref().zip(run.repo);
-        let rule = environment.and_then(|(name, repo)| self.environments.get(&key(repo, name)));
-        rule.is_some_and(|rule| rule.approval) && self.reviews.get(&id).is_none_or(Review::is_open)
+        self.environment_of(job, run).is_some_and(|rule| rule.approval)
+            && self.reviews.get(&id).is_none_or(Review::is_open)
     }
 
     /// The environment whose secrets a job may use. None while the job still needs a review.
@@ -108,10 +106,7 @@ impl ClusterState {
     /// Whether the reviewer also asked for the run, and the environment forbids that. Compares their API
     /// tokens.
     fn is_own_review(&self, id: JobId, by: Option<TokenId>) -> bool {
-        let environment = || {
-            let (job, run) = (self.jobs.get(&id)?, self.runs.get(&id.run)?);
-            self.environments.get(&key(run.repo?, job.environment.as_deref()?))
-        };
+        let environment = || self.environment_of(self.jobs.get(&id)?, self.runs.get(&id.run)?);
         by.is_some()
             && self.askers.get(&id.run).copied() == by
             && environment().is_some_and(|environment| *environment.prevent_self_review)

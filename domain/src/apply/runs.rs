@@ -75,7 +75,7 @@ impl Applying<'_> {
 
     /// Creates the records of a valid run.
     pub(super) fn create_run(&mut self, new: &NewRun, origin: Origin<'_>) {
-        let (now, from_fork) = (self.state.now, origin.event.from_fork);
+        let (now, needs_approval) = (self.state.now, origin.event.needs_approval());
         let is_like_github = match origin.rerun_of.and_then(|of| self.state.runs.get(&of.run)) {
             Some(old) => *old.is_like_github,
             None => origin.repo.is_some() && self.is_third(),
@@ -124,7 +124,11 @@ impl Applying<'_> {
         }
         let repo = origin.repo.and_then(|repo| self.state.repos.get(&repo));
         // A rerun counts as approved, because a person asked for it.
-        if from_fork && origin.rerun_of.is_none() && repo.is_some_and(|repo| repo.approve_forks) && jobs > 0 {
+        if needs_approval
+            && origin.rerun_of.is_none()
+            && repo.is_some_and(|repo| repo.approve_forks)
+            && jobs > 0
+        {
             self.make_room_for_unapproved(new.id);
             self.state.unapproved.insert(new.id, ());
             self.run_changed(new.id, RunChange::AwaitsApproval);

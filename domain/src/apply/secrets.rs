@@ -1,5 +1,6 @@
 //! Secrets of repositories. They are already sealed when they arrive here.
 
+use super::secret_limits::limits_key;
 use super::{Answer, Applying, invalid, not_found};
 use crate::{Refusal, Reply, RepoId, Sealed, limits, shared};
 
@@ -38,12 +39,14 @@ impl Applying<'_> {
 
     pub(super) fn remove_secret(&mut self, repo: RepoId, name: &str) -> Answer {
         let gone = self.state.secrets.remove(&(repo, shared(name)));
+        self.state.secret_limits.remove(&limits_key(repo, None, name));
         gone.map(|_| Reply::Done).ok_or_else(|| not_found("secret", name))
     }
 
     pub(super) fn forget_secrets(&mut self, repo: RepoId) {
         let names: Vec<_> = self.state.secrets_of(repo).map(|(name, _)| shared(name)).collect();
         for name in names {
+            self.state.secret_limits.remove(&limits_key(repo, None, &name));
             self.state.secrets.remove(&(repo, name));
         }
     }

@@ -158,9 +158,9 @@ impl Policy {
 
     #[must_use]
     pub fn group_of(&self, repo: &RepoName) -> Option<(&Arc<str>, &RepoGroup)> {
-        let exactness = |pattern: &String| match pattern.strip_suffix('*') {
-            Some(start) => repo.as_str().starts_with(start).then_some(start.len()),
-            None => (repo.as_str() == pattern).then_some(usize::MAX),
+        let exactness = |pattern: &String| {
+            let exactness = pattern.strip_suffix('*').map_or(usize::MAX, str::len);
+            crate::names::matches(pattern, repo.as_str()).then_some(exactness)
         };
         let matches = self
             .groups

@@ -209,6 +209,8 @@ pub fn put_repo(id: RepoId, clone_url: &str, over: Option<Fence>) -> Command {
         public_badges: false.into(),
         over,
         checks: Default::default(),
+        trust: Default::default(),
+        renamed: false.into(),
     }
 }
 
@@ -229,7 +231,14 @@ pub fn accept_for(repo: RepoId, id: DeliveryId) -> Command {
 
 pub fn put_environment(name: &str, approval: bool, prevent_self_review: Option<bool>) -> Command {
     let (name, prevent_self_review) = (name.to_owned(), prevent_self_review.into());
-    Command::PutEnvironment { repo: REPO, name, approval, prevent_self_review }
+    Command::PutEnvironment {
+        repo: REPO,
+        name,
+        approval,
+        prevent_self_review,
+        refs: None.into(),
+        wait_seconds: None.into(),
+    }
 }
 
 /// Creates an API token that may submit runs.
@@ -262,6 +271,7 @@ pub fn expanded(
         triggers,
         numbers_from,
         merge: None.into(),
+        verified: None.into(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Environments of repositories, and reviews of jobs that wait for one.
 
-use domain::{ClusterState, Command, JobId, Reply, RepoId};
+use domain::{ClusterState, Command, Environment, JobId, Reply, RepoId};
 use warp::http::StatusCode;
 
 use super::auth::Caller;
@@ -18,19 +18,30 @@ pub(super) fn list(api: &Api, request: &Request) -> Answer {
     json(StatusCode::OK, &Page { items, next: None })
 }
 
-/// Whether the repository has an environment with this name, in upper or lower case.
-pub(super) fn is_registered(state: &ClusterState, repo: RepoId, name: &str) -> bool {
-    state.environments_of(repo).any(|known| known.name.to_lowercase() == name.to_lowercase())
+/// The repository's environment with this name, in upper or lower case.
+pub(super) fn find<'a>(state: &'a ClusterState, repo: RepoId, name: &str) -> Option<&'a Environment> {
+    state.environments_of(repo).find(|known| known.name.to_lowercase() == name.to_lowercase())
 }
 
 pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> Answer {
     let repo = repo_id(api, &request.id("repo")?)?;
     let name: String = request.id("environment")?;
     let body = request.bytes(api.http.max_body_bytes, api.http.body_timeout()).await?;
-    let PutEnvironment { approval, prevent_self_review } = request::json(&body)?;
-    let existed = is_registered(&api.store.state(), repo, &name);
-    let prevent_self_review = prevent_self_review.into();
-    let command = Command::PutEnvironment { repo, name: name.clone(), approval, prevent_self_review };
+    let PutEnvironment { approval, prevent_self_review, refs, wait_seconds } = request::json(&body)?;
+    if approval.is_none() {
+        // Another node may just have turned it on.
+        api.store.linearizable().await?;
+    }
+    let known = find(&api.store.state(), repo, &name).map(|known| known.approval);
+    let existed = known.is_some();
+    let command = Command::PutEnvironment {
+        repo,
+        name: name.clone(),
+        approval: approval.or(known).unwrap_or(false),
+        prevent_self_review: prevent_self_review.into(),
+        refs: refs.into(),
+        wait_seconds: wait_seconds.into(),
+    };
     match api.change(caller, command).await? {
         Reply::Done => {
             let status = if existed { StatusCode::OK } else { StatusCode::CREATED };

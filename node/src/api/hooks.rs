@@ -74,8 +74,9 @@ pub(super) async fn receive(api: &Api, request: &mut Request) -> Answer {
     if !is_about(&received.repository, &record) {
         count(forge, "wrong_repository");
         let about = &received.repository.name;
-        let how =
-            format!("if the repository was renamed or moved, set its new URL: troupe repo add {name} URL");
+        let how = format!(
+            "if the repository was renamed or moved, set its new URL: troupe repo add {name} URL --renamed"
+        );
         let detail = format!("the payload is for repository {about:?}, not {name}; {how}");
         return Err(Problem::new(Code::Forbidden, detail));
     }

@@ -91,15 +91,17 @@ pub(crate) fn internal(error: impl Display) -> Problem {
     Problem::new(Code::Internal, error.to_string())
 }
 
-/// Resolves when a stream must be interrupted, because its token ended or the node stops.
+/// Resolves when a stream must be interrupted, because its token has ended or may have, or the node stops.
 pub(crate) fn stream_interrupted(
     api: &Api,
     caller: &auth::Caller,
 ) -> impl Future<Output = ()> + Send + 'static {
     let (shutdown, store, token) = (api.shutdown.clone(), api.store.clone(), caller.token);
+    let (health, patience) = (api.health.clone(), api.http.leaderless_reads());
     async move {
         tokio::select! {
             () = shutdown.cancelled() => {}
+            () = health.until_leaderless_for(patience) => {}
             () = auth::ended(store, token) => {}
         }
     }

@@ -3,7 +3,9 @@
 //!
 //! Must not depend on HTTP, nor on how secrets are used.
 
-use domain::{Access, Checks, CloneAs, Release, Repo, RepoName, Sealed, StatusApi, is_same_source};
+use domain::{
+    Access, Checks, CloneAs, Release, Repo, RepoName, Sealed, StatusApi, TrustSettings, is_same_source,
+};
 use sources::CloneUrl;
 use vault::{NoKey, Purpose};
 
@@ -25,6 +27,7 @@ pub(super) struct CheckedRegistration {
     pub(super) shares_actions: bool,
     pub(super) public_badges: bool,
     pub(super) checks: Checks,
+    pub(super) trust: TrustSettings,
 }
 
 /// Combines the request with the existing registration, if there is one.
@@ -51,18 +54,21 @@ pub(super) fn of(
         }
     };
     let clone = clone_as(&url, &wanted, before, &seal)?;
-    let status = match wanted.statuses {
+    let status = match wanted.statuses.clone() {
         None => before.and_then(|repo| repo.access.status.clone()),
         Some(None) => None,
         Some(Some(wanted)) => {
             Some(status_api(wanted, before.and_then(|repo| repo.access.status.as_ref()), &seal)?)
         }
     };
-    let approve_forks = wanted.approve_forks.or(before.map(|repo| repo.approve_forks)).unwrap_or(true);
     // Other people may push to another repository.
-    let same = before.filter(|repo| is_same_source(&repo.clone_url, &wanted.clone_url));
+    let same = before.filter(|repo| wanted.renamed || is_same_source(&repo.clone_url, &wanted.clone_url));
+    let approve_forks = wanted.approve_forks.or(same.map(|repo| repo.approve_forks)).unwrap_or(true);
     let docker = wanted.docker.or(same.map(|repo| *repo.docker)).unwrap_or(false);
-    let shares_actions = wanted.shares_actions.or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
+    let names_users =
+        wanted.shares_actions_with.as_ref().is_some_and(|users| !users.is_empty()).then_some(true);
+    let shares_actions =
+        wanted.shares_actions.or(names_users).or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
     let public_badges = wanted.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
     let is_third = api.store.state().release >= Release::THIRD;
     let new = Checks { builds_merge: is_third, shares_status_names: is_third, has_job_statuses: false };
@@ -72,7 +78,13 @@ pub(super) fn of(
         shares_status_names: wanted.shares_status_names.unwrap_or(known.shares_status_names),
         has_job_statuses: wanted.job_statuses.unwrap_or(known.has_job_statuses),
     };
+    let mut trust = same.map_or_else(|| strict(is_third), |repo| (*repo.trust).clone());
+    if is_third && shares_actions && !same.is_some_and(|repo| *repo.shares_actions) {
+        let owner = name.as_str().rsplit_once('/').map(|(owner, _)| format!("{owner}/*"));
+        trust.action_users.get_or_insert_with(|| owner.into_iter().collect());
+    }
     Ok(CheckedRegistration {
+        trust: changed_trust(trust, &wanted, &url)?,
         clone_url: url.redacted(),
         webhook_secret,
         access: Access { clone, status },
@@ -81,6 +93,36 @@ pub(super) fn of(
         shares_actions,
         public_badges,
         checks,
+    })
+}
+
+/// The settings of a new repository. Earlier releases cannot read them.
+fn strict(is_third: bool) -> TrustSettings {
+    TrustSettings {
+        submodules: is_third.then(Vec::new),
+        separates_volumes: is_third,
+        ..TrustSettings::default()
+    }
+}
+
+fn changed_trust(known: TrustSettings, wanted: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
+    // People copy what `.gitmodules` has.
+    let path_of = |text: &String| match url.submodule(text) {
+        Some(other) if other.is_beside(url) => Ok(other.repository()),
+        Some(other) => {
+            let why = format!("{} is on another server, which never gets the credentials", other.redacted());
+            Err(Problem::invalid("submodules", why))
+        }
+        None => Ok(text.trim_matches('/').trim_end_matches(".git").to_lowercase()),
+    };
+    let submodules = wanted.submodules.as_ref().map(|all| all.iter().map(path_of).collect()).transpose()?;
+    Ok(TrustSettings {
+        protected_refs: wanted.protected_refs.clone().unwrap_or(known.protected_refs),
+        submodules: submodules.or(known.submodules),
+        action_users: wanted.shares_actions_with.clone().or(known.action_users),
+        separates_volumes: wanted.separate_volumes.unwrap_or(known.separates_volumes),
+        forge_id: wanted.forge_id.or(known.forge_id),
+        forge_owner_id: wanted.forge_owner_id.or(known.forge_owner_id),
     })
 }
 

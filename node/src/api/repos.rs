@@ -1,6 +1,8 @@
 //! Repositories.
 
-use domain::{Command, Labels, Reply, RepoId, RepoName};
+use std::time::Duration;
+
+use domain::{Command, Labels, Node, Release, Reply, RepoId, RepoName};
 use warp::http::StatusCode;
 
 use super::auth::Caller;
@@ -12,6 +14,8 @@ use super::request::{self, Request};
 use super::routes::Api;
 use super::{Answer, json, now, registration, secrets, unexpected};
 
+const RELEASE_WITHIN: Duration = Duration::from_secs(5);
+
 pub(super) fn list(api: &Api, request: &Request) -> Answer {
     let wanted = Wanted::<RepoName>::of(request)?;
     let state = api.store.state();
@@ -19,15 +23,15 @@ pub(super) fn list(api: &Api, request: &Request) -> Answer {
         .repo_names
         .iter()
         .filter(|(name, _)| wanted.cursor.as_ref().is_none_or(|cursor| *name > cursor))
-        .filter_map(|(name, id)| Some((name, RepoView::of(state.repos.get(id)?))));
+        .filter_map(|(name, id)| Some((name, RepoView::of(*id, state.repos.get(id)?))));
     json(StatusCode::OK, &Page::take(wanted.limit, entries))
 }
 
 pub(super) fn get(api: &Api, request: &Request) -> Answer {
     let name: RepoName = request.id("repo")?;
     let state = api.store.state();
-    let (_, repo) = state.find_repo(&name).ok_or_else(|| Problem::not_found("repository", &name))?;
-    json(StatusCode::OK, &RepoView::of(repo))
+    let (id, repo) = state.find_repo(&name).ok_or_else(|| Problem::not_found("repository", &name))?;
+    json(StatusCode::OK, &RepoView::of(id, repo))
 }
 
 pub(super) fn workflows(api: &Api, request: &Request) -> Answer {
@@ -47,7 +51,9 @@ pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> An
     // Omitted fields keep their current values, even if another node changed them last. If the repository is
     // changed in the meantime, the command is refused.
     api.store.linearizable().await?;
-    let before = api.store.state().find_repo(&name).map(|(_, repo)| repo.clone());
+    await_first_release(api).await;
+    let (old_id, before) = api.store.state().find_repo(&name).map(|(id, repo)| (id, repo.clone())).unzip();
+    let renamed = wanted.renamed.into();
     let had = secret_names(api, &name);
     let labels = match (&wanted.labels, &before) {
         (Some(labels), _) => labels.iter().cloned().collect(),
@@ -67,16 +73,33 @@ pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> An
         shares_actions: facts.shares_actions.into(),
         public_badges: facts.public_badges.into(),
         checks: facts.checks.into(),
+        trust: facts.trust.into(),
+        renamed,
         over: before.map(|repo| repo.version),
     };
     match api.change(caller, command).await? {
-        Reply::Repo { existed, .. } => {
+        Reply::Repo { id, existed } => {
             let status = if existed { StatusCode::OK } else { StatusCode::CREATED };
             let has = secret_names(api, &name);
             let dropped_secrets = had.into_iter().filter(|secret| !has.contains(secret)).collect();
-            json(status, &RepoPut { name: name.to_string(), existed, dropped_secrets })
+            let replaced = old_id.is_some_and(|old| old != id);
+            json(status, &RepoPut { name: name.to_string(), existed, dropped_secrets, replaced })
         }
         other => Err(unexpected(other)),
+    }
+}
+
+/// A new cluster agrees on its release a moment after it is ready. A repository that is registered before that would
+/// keep the open settings of the first release.
+async fn await_first_release(api: &Api) {
+    let is_about_to_agree = || {
+        let state = api.store.state();
+        let is_current = |node: &Node| !node.lost && Release::of(&node.version) == Release::present();
+        state.release == Release::FIRST && state.nodes.iter().all(|(_, node)| is_current(node))
+    };
+    let mut applied = api.store.applied();
+    if tokio::time::timeout(RELEASE_WITHIN, applied.wait_for(|_| !is_about_to_agree())).await.is_err() {
+        tracing::warn!("registering a repository before the cluster has agreed on its release");
     }
 }
 

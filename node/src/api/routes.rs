@@ -75,6 +75,19 @@ impl Api {
         agreed.map_or(self.queue.max_open_jobs, |agreed| agreed as u32)
     }
 
+    /// Refuses a request if this node may have missed that its token was revoked.
+    pub(crate) fn trusts_its_tokens(&self) -> Result<(), Problem> {
+        if !self.health.is_leaderless_for(self.http.leaderless_reads()) {
+            return Ok(());
+        }
+        let why = format!(
+            "this node has had no leader for more than {} s (http.leaderless_reads_seconds), so it cannot tell \
+             whether the token is still valid; ask another node, or see `troupe health`",
+            self.http.leaderless_reads_seconds
+        );
+        Err(Problem::new(Code::Unavailable, why))
+    }
+
     /// Refuses to seal a secret that the other nodes could not open.
     pub(super) fn may_seal(&self) -> Result<(), Problem> {
         let keys = self.vault.ids();
@@ -139,6 +152,9 @@ pub(crate) async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
         }
         Access::Token(right, handler) => {
             let caller = auth::check(&api.store.state(), &request, right, operation.id, now())?;
+            if !operation.is_about_health {
+                api.trusts_its_tokens()?;
+            }
             request.check_query(&operation.query_names())?;
             handler(api, &caller, &mut request).await.map(unbuffered)
         }

@@ -1,18 +1,20 @@
 //! Secrets of repositories and of their environments. They are stored sealed, listed by name, and never
 //! shown.
 
-use domain::{ClusterState, Command, PutEnvironmentSecret, RemoveEnvironmentSecret, Reply, RepoId, RepoName};
+use domain::{
+    ClusterState, Command, PutEnvironmentSecret, PutLimitedSecret, RemoveEnvironmentSecret, Reply, RepoId,
+    RepoName,
+};
 use vault::Purpose;
 use warp::http::StatusCode;
 
 use super::auth::Caller;
-use super::dto::{MAX_SECRET_BYTES, PutSecret, SecretNames, SecretPut, SecretRemoved};
-use super::environments::is_registered;
+use super::dto::{MAX_SECRET_BYTES, PutSecret, SecretLimitsView, SecretNames, SecretPut, SecretRemoved};
 use super::problem::{Code, Problem};
 use super::repos::repo_id;
 use super::request::{self, Request};
 use super::routes::Api;
-use super::{Answer, json, registration, unexpected};
+use super::{Answer, environments, json, registration, unexpected};
 
 /// Limit for the name of a secret or variable, in bytes.
 const MAX_NAME_BYTES: usize = 255;
@@ -39,7 +41,7 @@ pub(super) fn registered(
     environment: Option<&str>,
 ) -> Result<(), Problem> {
     let Some(name) = environment else { return Ok(()) };
-    if is_registered(state, repo, name) {
+    if environments::find(state, repo, name).is_some() {
         return Ok(());
     }
     let detail = format!("no environment {name:?}; register it first with `troupe environment set`");
@@ -51,29 +53,45 @@ pub(super) fn list(api: &Api, request: &Request) -> Answer {
     let environment = environment_of(request)?;
     let state = api.store.state();
     registered(&state, repo, environment.as_deref())?;
-    json(StatusCode::OK, &SecretNames { names: names(&state, repo, environment.as_deref()) })
+    let names = names(&state, repo, environment.as_deref());
+    let limits_of = |name: &String| {
+        Some((
+            name.clone(),
+            SecretLimitsView::of(state.limits_of_secret(repo, environment.as_deref(), name)?),
+        ))
+    };
+    let limits = names.iter().filter_map(limits_of).collect();
+    json(StatusCode::OK, &SecretNames { names, limits })
 }
 
 pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> Answer {
     let repo: RepoName = request.id("repo")?;
     let (name, environment) = (name_of(request, "secret")?, environment_of(request)?);
     let body = request.bytes(api.http.max_body_bytes, api.http.body_timeout()).await?;
-    let PutSecret { value } = request::json(&body)?;
-    let bytes = value.len();
-    if !(1..=MAX_SECRET_BYTES).contains(&bytes) {
+    let PutSecret { value, limits } = request::json(&body)?;
+    if let Some(bytes) =
+        value.as_ref().map(String::len).filter(|bytes| !(1..=MAX_SECRET_BYTES).contains(bytes))
+    {
         let why = format!("{bytes} bytes, expected 1 to {MAX_SECRET_BYTES}");
         return Err(Problem::invalid("value", why));
     }
+    let limits = limits.map(SecretLimitsView::parse).transpose();
+    let limits = limits.map_err(|why| Problem::invalid("limits.events", why))?;
     let id = repo_id(api, &repo)?;
     registered(&api.store.state(), id, environment.as_deref())?;
     let existed = names(&api.store.state(), id, environment.as_deref()).contains(&name);
-    let seal = |purpose| registration::seal(api, repo.as_str(), purpose, &value);
-    let command = match environment {
-        None => Command::PutSecret { repo: id, name: name.clone(), value: seal(Purpose::Jobs(&name))? },
-        Some(environment) => {
-            let value = seal(Purpose::Environment(&environment.to_lowercase(), &name))?;
+    let lower = environment.as_deref().map(str::to_lowercase);
+    let purpose = lower.as_deref().map_or(Purpose::Jobs(&name), |of| Purpose::Environment(of, &name));
+    let value = value.map(|value| registration::seal(api, repo.as_str(), purpose, &value)).transpose()?;
+    let command = match (value, limits, environment) {
+        (value, Some(limits), environment) => {
+            PutLimitedSecret { repo: id, environment, name: name.clone(), value, limits }.into()
+        }
+        (Some(value), None, None) => Command::PutSecret { repo: id, name: name.clone(), value },
+        (Some(value), None, Some(environment)) => {
             PutEnvironmentSecret { repo: id, environment, name: name.clone(), value }.into()
         }
+        (None, None, _) => return Err(Problem::invalid("value", "required, unless the request has limits")),
     };
     match api.change(caller, command).await? {
         Reply::Done => {

@@ -75,12 +75,42 @@ pub struct Add {
     #[arg(long, value_name = "true|false")]
     approve_forks: Option<bool>,
     /// Give each of its jobs a Docker engine of its own, to build images. This lets everybody who can push to the
-    /// repository become root on the nodes; jobs for forks never get one.
+    /// repository become root on the nodes; forks and outside events never get one.
     #[arg(long, value_name = "true|false")]
     docker: Option<bool>,
-    /// Let workflows of other repositories use its actions and workflows, even if it is private.
+    /// Let other repositories use its actions and workflows, even if it is private: those of --share-with, or else
+    /// those of the same owner.
     #[arg(long, value_name = "true|false")]
     share_actions: Option<bool>,
+    /// Repository that may use its actions, such as acme/web or 'acme/*'; can be repeated, and replaces the list.
+    #[arg(long, value_name = "NAME")]
+    share_with: Vec<String>,
+    /// Branch or full ref to trust like the default branch, such as 'release/*' or 'refs/tags/v*'; can be repeated, and
+    /// replaces the list.
+    #[arg(long, value_name = "PATTERN")]
+    protected_ref: Vec<String>,
+    /// Protect only the default branch from now on.
+    #[arg(long, conflicts_with = "protected_ref")]
+    no_protected_ref: bool,
+    /// Repository on the same server that its token or key may fetch as a submodule, such as acme/lib or 'acme/*'; can
+    /// be repeated, and replaces the list.
+    #[arg(long, value_name = "PATH")]
+    submodule: Vec<String>,
+    /// Fetch no other repository with its token or key from now on.
+    #[arg(long, conflicts_with = "submodule")]
+    no_submodule: bool,
+    /// Give protected refs their own named volumes, and outside events none.
+    #[arg(long, value_name = "true|false")]
+    separate_volumes: Option<bool>,
+    /// Its id on its forge, which jobs see as github.repository_id.
+    #[arg(long, value_name = "ID")]
+    forge_id: Option<u64>,
+    /// The id of its owner on its forge, which jobs see as github.repository_owner_id.
+    #[arg(long, value_name = "ID")]
+    forge_owner_id: Option<u64>,
+    /// Keep its secrets, caches and runs although the URL changes, because it is still the same repository.
+    #[arg(long)]
+    renamed: bool,
     /// Let everybody read its status badges, without a token.
     #[arg(long, value_name = "true|false")]
     public_badges: Option<bool>,
@@ -119,6 +149,14 @@ impl Add {
             builds_merge: self.build_merge,
             shares_status_names: self.share_status_names,
             job_statuses: self.job_statuses,
+            protected_refs: (self.no_protected_ref || !self.protected_ref.is_empty())
+                .then_some(self.protected_ref),
+            submodules: (self.no_submodule || !self.submodule.is_empty()).then_some(self.submodule),
+            shares_actions_with: Some(self.share_with).filter(|users| !users.is_empty()),
+            separate_volumes: self.separate_volumes,
+            forge_id: self.forge_id,
+            forge_owner_id: self.forge_owner_id,
+            renamed: self.renamed,
         })
     }
 }
@@ -133,7 +171,20 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let done = if answer["existed"] == true { "changed" } else { "added" };
             let hooks = format!("send its webhooks to /v1/hooks/{name} on any node");
             client.print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;
-            let RepoPut { dropped_secrets, .. } = client.take(answer)?;
+            let RepoPut { dropped_secrets, replaced, .. } = client.take(answer)?;
+            if replaced {
+                table::say(
+                    "the new URL leads to another repository, which starts without the old one's variables, \
+                     caches, runs and rights; --renamed would have kept them",
+                );
+            }
+            if body.shares_actions == Some(true) && body.shares_actions_with.is_none() {
+                let repo: RepoView = client.get(&at(&name)).await?;
+                let users =
+                    repo.shares_actions_with.map_or("all repositories".to_owned(), |all| all.join(", "));
+                let users = if users.is_empty() { "no other repository" } else { &users };
+                table::say(&format!("its actions are shared with {users}; change that with --share-with"));
+            }
             if !dropped_secrets.is_empty() {
                 table::say(&format!(
                     "removed these secrets, because the new URL leads to another repository: {}",

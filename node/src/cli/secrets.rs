@@ -11,7 +11,7 @@ use serde_json::json;
 use super::client::escaped;
 use super::repos::at;
 use super::{Client, Failure, table};
-use crate::api::dto::{MAX_SECRET_BYTES, PutSecret, SecretNames};
+use crate::api::dto::{MAX_SECRET_BYTES, PutSecret, SecretLimitsView, SecretNames};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -27,8 +27,22 @@ pub enum Command {
         /// File with the value; newlines at its end are ignored.
         #[arg(long, value_name = "FILE")]
         from_file: Option<PathBuf>,
+        #[command(flatten)]
+        limits: Limits,
     },
-    /// List the names of a repository's secrets.
+    /// Replace the limits of a secret, and keep its value.
+    #[command(group = clap::ArgGroup::new("limit").required(true).multiple(true).args(["refs", "event", "workflow", "unlimited"]))]
+    Limit {
+        /// Name of the repository.
+        repo: RepoName,
+        /// Name of the secret.
+        name: String,
+        #[command(flatten)]
+        of: Of,
+        #[command(flatten)]
+        limits: Limits,
+    },
+    /// List the names of a repository's secrets, with their limits.
     List {
         /// Name of the repository.
         repo: RepoName,
@@ -44,6 +58,33 @@ pub enum Command {
         #[command(flatten)]
         of: Of,
     },
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Limits {
+    /// Give it only to runs of this branch or full ref, such as main or 'refs/tags/v*'; can be repeated.
+    #[arg(long = "ref", value_name = "PATTERN")]
+    refs: Vec<String>,
+    /// Give it only to runs for this event, such as push; can be repeated.
+    #[arg(long, value_name = "NAME")]
+    event: Vec<String>,
+    /// Give it only to runs of this workflow file; can be repeated.
+    #[arg(long, value_name = "FILE")]
+    workflow: Vec<String>,
+    /// Remove its limits.
+    #[arg(long, conflicts_with_all = ["refs", "event", "workflow"])]
+    unlimited: bool,
+}
+
+impl Limits {
+    /// None if they stay as they are.
+    fn wanted(self) -> Option<SecretLimitsView> {
+        if self.refs.is_empty() && !self.workflow.is_empty() {
+            table::say("every branch can have a workflow file of that name; add --ref to keep branches out");
+        }
+        let limits = SecretLimitsView { refs: self.refs, events: self.event, workflows: self.workflow };
+        (self.unlimited || limits != SecretLimitsView::default()).then_some(limits)
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -71,17 +112,29 @@ impl Of {
 /// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set { repo, name, of, from_file } => {
+        Command::Set { repo, name, of, from_file, limits } => {
             let value = match from_file {
                 Some(path) => value_in(&path)?,
                 None => value_of(std::io::stdin(), Path::new("-"))?,
             };
             warn_of_short(&name, &value);
-            let answer = client.call(Method::PUT, &path(&repo, &name, &of), &PutSecret { value }).await?;
+            let body = PutSecret { value: Some(value), limits: limits.wanted() };
+            let answer = client.call(Method::PUT, &path(&repo, &name, &of), &body).await?;
+            let limits = body.limits.map(|limits| format!(" ({limits})")).unwrap_or_default();
             let done = if answer["existed"] == true { "has a new value" } else { "is stored" };
             client.print_result(
                 &answer,
-                &format!("the secret {name} of {} {done}", of.shown(&repo)),
+                &format!("the secret {name} of {} {done}{limits}", of.shown(&repo)),
+                json,
+            )?;
+        }
+        Command::Limit { repo, name, of, limits } => {
+            let limits = limits.wanted().unwrap_or_default();
+            let done = format!("the secret {name} of {} is changed ({limits})", of.shown(&repo));
+            let body = PutSecret { value: None, limits: Some(limits) };
+            client.print_result(
+                &client.call(Method::PUT, &path(&repo, &name, &of), &body).await?,
+                &done,
                 json,
             )?;
         }
@@ -92,9 +145,11 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 table::pretty(&answer)?;
                 return Ok(0);
             }
-            let SecretNames { names } = client.take(answer)?;
+            let SecretNames { names, limits } = client.take(answer)?;
             for name in names {
-                table::print(&name)?;
+                table::print(
+                    &limits.get(&name).map_or(name.clone(), |limits| format!("{name}  ({limits})")),
+                )?;
             }
         }
         Command::Remove { repo, name, of } => {

@@ -200,7 +200,7 @@ impl Config {
         self.node.check_traits()
     }
 
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 29] {
+    fn ranges(&self) -> [(&'static str, u64, u64, u64); 30] {
         [
             ("node.slots", u64::from(self.node.slots), 0, 1024),
             ("cluster.bootstrap_expect", self.cluster.bootstrap_expect as u64, 1, 7),
@@ -209,6 +209,7 @@ impl Config {
             ("http.max_hook_bytes", self.http.max_hook_bytes, 1024, 64 << 20),
             ("http.header_timeout_ms", self.http.header_timeout_ms, 10, 60_000),
             ("http.body_timeout_ms", self.http.body_timeout_ms, 10, 600_000),
+            ("http.leaderless_reads_seconds", self.http.leaderless_reads_seconds, 1, 604_800),
             ("http.max_connections", self.http.max_connections as u64, 1, 1_000_000),
             ("http.max_connections_per_address", self.http.max_connections_per_address as u64, 1, 1_000_000),
             ("raft.heartbeat_ms", self.raft.heartbeat_ms, 10, 60_000),

@@ -91,6 +91,9 @@ pub struct Http {
     pub max_connections: usize,
     /// Maximum number of open connections from one address, 1 to 1000000.
     pub max_connections_per_address: usize,
+    /// Seconds for which a node without a leader still answers reads, 1 to 604800. It cannot learn of revoked tokens
+    /// meanwhile. After that it answers only about its health.
+    pub leaderless_reads_seconds: u64,
 }
 
 impl Http {
@@ -107,6 +110,11 @@ impl Http {
             "" => format!("{}://{addr}", if self.is_tls() { "https" } else { "http" }),
             public => public.to_owned(),
         }
+    }
+
+    #[must_use]
+    pub fn leaderless_reads(&self) -> std::time::Duration {
+        std::time::Duration::from_secs(self.leaderless_reads_seconds)
     }
 
     #[must_use]
@@ -129,6 +137,7 @@ impl Default for Http {
             body_timeout_ms: 10_000,
             max_connections: 8192,
             max_connections_per_address: 1024,
+            leaderless_reads_seconds: 300,
         }
     }
 }

@@ -21,7 +21,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// The names are part of the API and of the metrics.
-const CHECKS: [(&str, Check); 16] = [
+const CHECKS: [(&str, Check); 17] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -36,6 +36,7 @@ const CHECKS: [(&str, Check); 16] = [
     ("copies", work_checks::copies),
     ("deliveries", work_checks::deliveries),
     ("statuses", work_checks::statuses),
+    ("trust", work_checks::trust),
     ("upgrade", node_checks::upgrade),
     ("backup", work_checks::backup),
 ];

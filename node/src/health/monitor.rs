@@ -112,11 +112,27 @@ pub struct Monitor {
     /// Locked during a round, so that requests share one.
     history: Arc<Mutex<History>>,
     last: watch::Sender<Option<Arc<Report>>>,
+    /// When this node last knew a leader, or else when it started.
+    led_at: watch::Sender<Instant>,
 }
 
 impl Monitor {
     pub(crate) fn new(own: Examined, gateway: Gateway, storage: ClusterStorage) -> Self {
-        Self { own, gateway, storage, history: Arc::default(), last: watch::Sender::new(None) }
+        let (last, led_at) = (watch::Sender::new(None), watch::Sender::new(Instant::now()));
+        Self { own, gateway, storage, history: Arc::default(), last, led_at }
+    }
+
+    /// Whether this node has been without a leader for so long.
+    pub(crate) fn is_leaderless_for(&self, time: Duration) -> bool {
+        self.led_at.borrow().elapsed() >= time && !self.has_leader()
+    }
+
+    /// Resolves once [`Self::is_leaderless_for`] is true.
+    pub(crate) async fn until_leaderless_for(&self, time: Duration) {
+        while !self.is_leaderless_for(time) {
+            let left = time.saturating_sub(self.led_at.borrow().elapsed());
+            tokio::time::sleep(left.max(PAUSE)).await;
+        }
     }
 
     /// What keeps this node from working now.
@@ -173,6 +189,9 @@ impl Monitor {
         loop {
             let report = self.fresh().await;
             log.update(&report.verdict);
+            if report.facts.has_leader {
+                self.led_at.send_replace(Instant::now());
+            }
             // A leader without the key could send no commit statuses and no notifications.
             let lacks_key =
                 self.obstacles().iter().any(|obstacle| matches!(obstacle, Obstacle::MissingKey(_)));

@@ -78,6 +78,8 @@ fn put_repo(facts: &mut Facts, number: u128, key: KeyId) {
         public_badges: false.into(),
         over: None,
         checks: Default::default(),
+        trust: domain::TrustSettings { separates_volumes: true, ..Default::default() }.into(),
+        renamed: false.into(),
     };
     apply(facts, command);
 }
@@ -89,6 +91,20 @@ fn with_keys(keys: &[&[KeyId]], sealing: &[KeyId]) -> Facts {
     }
     (1..).zip(sealing).for_each(|(number, key)| put_repo(&mut facts, number, *key));
     facts
+}
+
+#[test]
+fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
+    let mut facts = with_keys(&[&[RIGHT]], &[RIGHT; 2]);
+    Arc::make_mut(&mut facts.state).release = domain::Release::THIRD;
+    Arc::make_mut(&mut facts.state).repos.update(&RepoId(2), |repo| {
+        repo.access.clone = domain::CloneAs::Token(repo.webhook_secret.clone());
+        (repo.shares_actions, repo.trust) = (true.into(), Default::default());
+    });
+    let notices = Vec::from_iter(found(&facts).into_iter().filter(|line| line.starts_with("notice trust: ")));
+    assert!(
+        notices.len() == 3 && notices.iter().all(|line| line.contains("app-2") && !line.contains("app-1"))
+    );
 }
 
 fn found(facts: &Facts) -> Vec<String> {

@@ -1,8 +1,8 @@
-//! Checks of what the cluster keeps and sends: copies, deliveries, commit statuses and backups. Pure.
+//! Checks of what the cluster keeps and sends: copies, deliveries, commit statuses, rights and backups. Pure.
 
 use std::collections::BTreeSet;
 
-use domain::{DeliveryState, RepoId, Timestamp};
+use domain::{CloneAs, DeliveryState, Release, Repo, RepoId, Timestamp};
 use pages::text::{count, relative};
 
 use super::verdict::Severity::{Critical, Notice, Warning};
@@ -83,6 +83,34 @@ pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
         Finding::new(Warning, problem, "check that the leader reaches the forge; its log has the error")
     });
     refusal.into_iter().chain(stuck).collect()
+}
+
+/// Repositories from before release 0.3 keep what they could reach until somebody narrows it.
+pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
+    let notice = |is_open: fn(&Repo) -> bool, problem: &str, options: &str| {
+        let open = facts.state.repos.iter().filter(|(_, repo)| is_open(repo));
+        let repos = repositories(facts, open.map(|(id, _)| *id));
+        let advice = format!("narrow that with `troupe repo add NAME URL` and {options}");
+        (!repos.is_empty()).then(|| Finding::new(Notice, problem.replace("{}", &repos), advice))
+    };
+    let notices = [
+        notice(
+            |repo| repo.trust.submodules.is_none() && repo.access.clone != CloneAs::Nobody,
+            "submodules of {} can fetch every repository that the stored credentials can read",
+            "`--submodule PATH` or `--no-submodule`",
+        ),
+        notice(
+            |repo| *repo.shares_actions && repo.trust.action_users.is_none(),
+            "every repository can read {} as an action",
+            "`--share-with NAME`",
+        ),
+        notice(
+            |repo| !repo.trust.separates_volumes,
+            "branches, Dependabot and outside events of {} can write to the named volumes of protected refs",
+            "`--separate-volumes true`",
+        ),
+    ];
+    notices.into_iter().flatten().filter(|_| facts.state.release >= Release::THIRD).collect()
 }
 
 pub(super) fn backup(facts: &Facts) -> Vec<Finding> {

@@ -67,6 +67,9 @@ async fn answer(api: Arc<Api>, request: Result<Request, Problem>) -> Response {
     let headers = response.headers_mut();
     headers.insert("x-troupe-index", HeaderValue::from(*api.store.applied().borrow()));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if api.http.is_tls() {
+        headers.insert(header::STRICT_TRANSPORT_SECURITY, HeaderValue::from_static("max-age=31536000"));
+    }
     let class = format!("{}xx", response.status().as_u16() / 100);
     metrics::counter!(crate::telemetry::HTTP_REQUESTS, "class" => class).increment(1);
     metrics::histogram!(crate::telemetry::HTTP_SECONDS).record(begun.elapsed().as_secs_f64());

@@ -165,7 +165,7 @@ fn ask_about_run(state: &ClusterState, id: RunId, action: OnRun) -> Result<Quest
     let starts = matches!(action, OnRun::Approve | OnRun::Rerun | OnRun::RerunFailed | OnRun::RerunJob(_));
     let consequences = html! {
         (consequences)
-        @if starts && run.event.from_fork {
+        @if starts && run.event.needs_approval() {
             p.notice.held { "This runs code from a fork on your nodes. Read commit " (commit) " first." }
         }
     };

@@ -40,11 +40,7 @@ fn standings(
                 run.event.git_ref == branch || run.event.git_ref.strip_prefix("refs/heads/") == Some(branch)
             }
         };
-        if !counts
-            || run.event.kind.is_of_pull_request()
-            || run.event.from_fork
-            || !state.repos.contains(&repo)
-        {
+        if !counts || !run.event.counts_for_ref() || !state.repos.contains(&repo) {
             continue;
         }
         let new = || Standing { newest: (*id, run.clone()), decided: None, is_building: false };
@@ -72,24 +68,25 @@ fn is_current(state: &ClusterState, repo: RepoId, run: &Run) -> bool {
 }
 
 /// Accepts a session, a bearer token, or a token as the password of Basic authentication.
-async fn may_read(api: &Api, request: &Request) -> bool {
+async fn may_read(api: &Api, request: &Request) -> Result<bool, Problem> {
+    api.trusts_its_tokens()?;
     if sign_in::session(api, request).await.is_ok_and(|session| session.is_some()) {
-        return true;
+        return Ok(true);
     }
     let basic = request.header("authorization").and_then(|value| value.strip_prefix("Basic "));
     let basic = basic.and_then(|text| String::from_utf8(STANDARD.decode(text).ok()?).ok());
     let state = api.store.state();
-    match basic.as_ref().and_then(|text| text.split_once(':')) {
+    Ok(match basic.as_ref().and_then(|text| text.split_once(':')) {
         Some((_, password)) => auth::check_secret(&state, password, Right::Read, "feed", now()).is_ok(),
         None => auth::check(&state, request, Right::Read, "feed", now()).is_ok(),
-    }
+    })
 }
 
 pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let name: RepoName = parse("repository", file.strip_suffix(".svg").ok_or_else(no_page)?)?;
     let state = api.store.state();
     let repo = state.find_repo(&name);
-    let is_allowed = repo.is_some_and(|(_, repo)| *repo.public_badges) || may_read(api, request).await;
+    let is_allowed = repo.is_some_and(|(_, repo)| *repo.public_badges) || may_read(api, request).await?;
     // Strangers do not learn which repositories exist.
     let missing =
         || Problem::new(Code::NotFound, format!("{name} does not exist, or its badges are private"));
@@ -107,7 +104,7 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
 }
 
 pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {
-    if !may_read(api, request).await {
+    if !may_read(api, request).await? {
         let refusal = reply::text("text/plain", "send an API token as the password\n".to_owned());
         let refusal = reply::with(refusal, header::WWW_AUTHENTICATE, "Basic realm=\"troupe\"");
         return Ok(reply::with_status(refusal, StatusCode::UNAUTHORIZED));

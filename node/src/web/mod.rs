@@ -77,6 +77,11 @@ pub(crate) async fn answer(api: Arc<Api>, mut request: Request) -> Response {
             Ok(Some(session)) => {
                 let mut visit = Visit::new(api, request, session).await;
                 let answer = match method {
+                    _ if path != ["cluster"]
+                        && let Err(problem) = visit.api.trusts_its_tokens() =>
+                    {
+                        Err(problem)
+                    }
                     Method::GET => show(&visit, &path).boxed().await,
                     Method::POST => change(&mut visit, &path).boxed().await,
                     _ => Err(no_page()),

@@ -47,7 +47,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
 }
 
 pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem> {
-    let repo = RepoView::of(find(&visit.state(), name)?.1);
+    let repo = find(&visit.state(), name).map(|(id, repo)| RepoView::of(id, repo))?;
     let part = |part: &str| format!("/repos/{}/{part}", encode(name.as_str()));
     let (runs, _) = runs::find(visit, &[("repo", name.as_str()), ("limit", "5")]).await?;
     let all: List<WorkflowView> = visit.get(&part("workflows")).await?;
@@ -105,10 +105,15 @@ fn yes_or_no(value: bool) -> &'static str {
 fn environments(all: &List<EnvironmentView>) -> Markup {
     let rows = html! {
         @for one in &all.items {
-            tr { td { (one.name) } td { (yes_or_no(one.approval)) } td { (yes_or_no(one.prevent_self_review)) } }
+            tr {
+                td { (one.name) }
+                td { @if one.refs.is_empty() { "Any" } (tags(one.refs.iter().map(String::as_str))) }
+                td { (one.approval_in_words()) }
+                td { @if one.wait_seconds == 0 { "None" } @else { (pages::text::duration(u64::from(one.wait_seconds) * 1000)) } }
+            }
         }
     };
-    table_card("Environments", &["Name", "Needs approval", "Prevents self-review"], "None.", rows)
+    table_card("Environments", &["Name", "Refs", "Approval", "Wait"], "None.", rows)
 }
 
 fn variables(all: &List<VariableView>) -> Markup {
@@ -141,7 +146,14 @@ fn settings(repo: &RepoView, secrets: Option<SecretNames>) -> Markup {
             (fact("Commit statuses", repo.statuses.as_ref().map_or("Not sent", |to| &to.forge)))
             (fact("Forks need approval", yes_or_no(repo.approve_forks)))
             (fact("Jobs get Docker", yes_or_no(repo.docker)))
-            (fact("Shares its actions", yes_or_no(repo.shares_actions)))
+            (fact("Protected refs", html! { "Default branch " (tags(repo.protected_refs.iter().map(String::as_str))) }))
+            (fact("Private submodules", repo.submodules.as_deref().map_or_else(|| html! { "Any" }, list)))
+            (fact("Shares its actions with", match (&repo.shares_actions_with, repo.shares_actions) {
+                (_, false) => html! { "Nobody" },
+                (None, true) => html! { "All repositories" },
+                (Some(users), true) => list(users),
+            }))
+            (fact("Separate volumes", yes_or_no(repo.separate_volumes)))
             (fact("Public badges", yes_or_no(repo.public_badges)))
             (fact("Labels", list(&repo.labels)))
             @if let Some(secrets) = secrets { (fact("Secrets", list(&secrets.names))) }

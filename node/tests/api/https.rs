@@ -27,7 +27,9 @@ async fn health(node: &Alone, ca: &Path) -> reqwest::Result<String> {
         .tls_certs_only([ca])
         .resolve("cluster.troupe", ([127, 0, 0, 1], 0).into());
     let url = node.url("/healthz").replace("http://127.0.0.1", "https://cluster.troupe");
-    client.build()?.get(url).send().await?.text().await
+    let response = client.build()?.get(url).send().await?;
+    assert_eq!(response.headers()["strict-transport-security"], "max-age=31536000");
+    response.text().await
 }
 
 #[tokio::test(flavor = "multi_thread")]

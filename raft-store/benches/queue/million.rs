@@ -157,6 +157,8 @@ async fn put_repo(store: &Store, number: usize) -> Result {
         public_badges: Added::default(),
         over: None,
         checks: Default::default(),
+        trust: Default::default(),
+        renamed: false.into(),
     };
     commit(store, command).await.map(drop)
 }
@@ -187,6 +189,7 @@ async fn push(store: &Store, load: Load, number: usize) -> Result {
         triggers: None,
         numbers_from: None,
         merge: None.into(),
+        verified: None.into(),
     };
     commit(store, expand).await.map(drop)
 }

@@ -159,6 +159,7 @@ fn cache(key: &str, node: NodeId, digest: [u8; 32]) -> Command {
         node,
         created_at: Timestamp(0),
         used_at: Timestamp(0),
+        trust: None.into(),
     };
     Command::PutCache { repo: REPO, entry, most_bytes: 100 }
 }
@@ -191,6 +192,8 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             public_badges: false.into(),
             over: None,
             checks: Default::default(),
+            trust: Default::default(),
+            renamed: false.into(),
         },
         accept(PUSHED, "gitea:1"),
         Command::AssignExpansion { delivery: PUSHED, node },
@@ -205,6 +208,7 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),
+            verified: None.into(),
         },
         accept(WAITS, "gitea:2"),
         Command::AssignExpansion { delivery: WAITS, node },

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::configured::configured;
 use super::git::Git;
+use super::nested::unlisted_hint;
 use super::{CloneUrl, Error, beginning_of};
 
 /// Maximum number of large files in one checkout.
@@ -45,10 +46,10 @@ const FILTERS: [(&str, &str); 2] =
 pub struct LargeFiles {
     /// The repository's URL.
     pub url: CloneUrl,
-    /// Whether to use the repository's credentials and the URL in `.lfsconfig`. False for runs of people who
-    /// may not push to the repository: their commits could name files that they may not read. Such runs do
-    /// not use files that were fetched with credentials either.
-    pub given: bool,
+    /// Patterns of the repositories that get its credentials, if `.lfsconfig` names them. Empty for runs of people who
+    /// may not push: their commits could name files that they may not read. Such runs ignore `.lfsconfig`, and do not use
+    /// files that were fetched with credentials.
+    pub credential_scope: Vec<String>,
 }
 
 /// Removes cached files beside a mirror that have not been used for this long.
@@ -79,14 +80,20 @@ pub(super) async fn fill(
     let (files, bytes) = measure(&wanted).map_err(refused)?;
     let mut said = "large files: none".to_owned();
     if !wanted.is_empty() {
-        let (url, told, kept) = match from.given {
-            true => (from.url.clone(), told(mirror, commit, timeout).await?, OBJECTS),
-            false => (from.url.clone().with_nothing(), None, OBJECTS_OF_FORKS),
+        let scope = &from.credential_scope;
+        let told = if scope.is_empty() { None } else { told(mirror, commit, timeout).await? };
+        let owner = told.as_deref().and_then(repository_of).unwrap_or_else(|| from.url.clone());
+        let (url, kept) = match owner.is_among(scope) {
+            true => (from.url.clone(), OBJECTS),
+            false => (from.url.clone().with_nothing(), OBJECTS_OF_FORKS),
         };
         let server = Server::of(&url, told.as_deref()).map_err(refused)?;
         let store = Store::new(mirror.join(kept));
         let infos: Vec<String> = wanted.values().flatten().map(Entry::info).collect();
-        let fetched = bring(tree, &server, &store, Arc::new(wanted)).await?;
+        let fetched = bring(tree, &server, &store, Arc::new(wanted)).await.map_err(|error| match error {
+            Error::LargeFiles { why } => refused(why + &unlisted_hint(&owner, &from.url, scope)),
+            other => other,
+        })?;
         said = format!("large files: {files}, {bytes} bytes; fetched now: {fetched}");
         // The index still has the sizes of the pointers. Without this update, git would report every large
         // file as changed.
@@ -144,6 +151,12 @@ async fn told(mirror: &Path, commit: &str, timeout: Duration) -> Result<Option<S
     let entries = entries?.map_err(|why| Error::LargeFiles { why: format!(".lfsconfig: {why}") })?;
     let of = |key: &str| entries.iter().rev().find(|(known, _)| known == key).map(|(_, value)| value.clone());
     Ok(of("lfs.url").or_else(|| of("remote.origin.lfsurl")))
+}
+
+/// The repository that a server's URL belongs to.
+fn repository_of(server: &str) -> Option<CloneUrl> {
+    let server = server.trim_end_matches('/');
+    CloneUrl::parse(server.strip_suffix("/info/lfs").unwrap_or(server)).ok()
 }
 
 /// Each object with the files that need it.

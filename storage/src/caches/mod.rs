@@ -5,10 +5,13 @@
 //! fetch them when needed. A cache may disappear at any time: that is a miss, never an error. Must not depend
 //! on steps or logs.
 
+mod access;
 pub mod archive;
 pub mod key;
 pub mod paths;
 pub mod unpack;
+
+pub use access::{CacheAccess, SaveDenied};
 
 use std::io;
 

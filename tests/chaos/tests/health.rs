@@ -104,6 +104,25 @@ async fn leader_whose_followers_are_dead_claims_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_without_a_leader_soon_answers_only_about_its_health() {
+    let mut cluster = Cluster::start_with(&Plan::fake(3)).await;
+    restart_with(&mut cluster, 0, &[("TROUPE_HTTP__LEADERLESS_READS_SECONDS", "3")]).await;
+    assert_eq!(cluster.nodes[0].cli(&["repo", "list"]).code, 0);
+    let mut stream = cluster.nodes[0].request(Method::GET, "/v1/events").send().await.unwrap();
+    (1..3).for_each(|other| cluster.nodes[other].kill());
+    while stream.chunk().await.is_ok_and(|chunk| chunk.is_some()) {}
+    let node = &cluster.nodes[0];
+    let refused = node.request(Method::GET, "/v1/runs").send().await.unwrap();
+    assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert!(refused.text().await.unwrap().contains("http.leaderless_reads_seconds"));
+    health_names(node, "there is no leader").await;
+    assert!(node.cli(&["status"]).out.contains(" unreachable "));
+    cluster.start_all();
+    is_well(&cluster.nodes[0]).await;
+    assert_eq!(cluster.nodes[0].cli(&["repo", "list"]).code, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn follower_of_a_leader_without_a_majority_names_no_leader() {
     let mut cluster = Cluster::start_with(&Plan::fake(5)).await;
     let leader = cluster.leader().await;

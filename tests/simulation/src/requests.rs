@@ -132,6 +132,8 @@ impl Request {
                 public_badges: false.into(),
                 over: None,
                 checks: Default::default(),
+                trust: Default::default(),
+                renamed: false.into(),
             },
             Self::Submit { key, run } => Command::SubmitRun {
                 key: format!("k{key}"),

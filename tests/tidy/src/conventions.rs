@@ -16,6 +16,10 @@ const BANNED: &[(&str, &str)] = &[
     ),
 ];
 
+/// The files that may read `from_fork`: those that define, fill in or pass on the field, and the one that judges it.
+const KNOW_FORKS: [&str; 4] =
+    ["forge/src/", "domain/src/event.rs", "domain/src/apply/triggers.rs", "domain/src/trust.rs"];
+
 /// Reports forbidden patterns.
 pub fn habits(file: &File) -> Vec<Violation> {
     if !file.is_rust() {
@@ -33,6 +37,12 @@ pub fn habits(file: &File) -> Vec<Violation> {
             ));
         }
     }
+    let product = code.split("#[cfg(test)]").next().unwrap_or_default();
+    if file.path.contains("/src/") && !KNOW_FORKS.iter().any(|known| file.path.starts_with(known)) {
+        let why = "`.from_fork`: ask the run's trust level, or add the question to domain/src/trust.rs";
+        let reads = product.match_indices(".from_fork");
+        found.extend(reads.map(|(at, _)| Violation::new(&file.path, line_of(&code, at), why.to_owned())));
+    }
     found
 }
 
@@ -42,9 +52,12 @@ mod tests {
 
     #[test]
     fn forbidden_patterns_are_reported() {
-        for code in
-            ["let wait = if cfg!(test) { 1 } else { 60 };", "cfg!(not(test))", "enum E { Other(String) }"]
-        {
+        for code in [
+            "let wait = if cfg!(test) { 1 } else { 60 };",
+            "cfg!(not(test))",
+            "enum E { Other(String) }",
+            "event.from_fork",
+        ] {
             assert_eq!(habits(&File::sample("actors/src/a.rs", code)).len(), 1, "{code}");
         }
     }

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use domain::{Blob, CacheEntry};
 use futures::{StreamExt, TryStreamExt, future, stream};
 use storage::blobs::{ByteStream, Source, blocking};
-use storage::caches::key;
 use tokio::sync::{Notify, OnceCell, Semaphore};
 use tokio::time::Instant;
 
@@ -77,16 +76,21 @@ impl BuildCache {
 
     /// The segments that other jobs have stored in this job's scope.
     fn others_segments(&self) -> Vec<Blob> {
-        let (state, scope, own) = (self.job.state(), key::own_scope(&self.job.event), self.key_prefix());
+        let (state, scope, own) = (self.job.state(), self.job.caches.own_scope(), self.key_prefix());
         let counts = |entry: &&CacheEntry| {
             entry.version == CacheEntry::SEGMENT && entry.scope == scope && !entry.key.starts_with(&own)
         };
-        state.caches_of(self.job.repo).map(|(_, entry)| entry).filter(counts).map(CacheEntry::blob).collect()
+        state
+            .caches_of(self.job.caches.repo())
+            .map(|(_, entry)| entry)
+            .filter(counts)
+            .map(CacheEntry::blob)
+            .collect()
     }
 
     async fn load(&self) -> Vec<Blob> {
         let (others, deadline) = (self.others_segments(), Instant::now() + LOAD_WITHIN);
-        let segments = self.job.caches(|entry| entry.version == CacheEntry::SEGMENT).await;
+        let segments = self.job.caches(|entry| entry.version == CacheEntry::SEGMENT);
         let read = |entry: CacheEntry| async move {
             let records =
                 tokio::time::timeout_at(deadline, segment::records(&self.job.storage, entry.blob())).await;
@@ -243,12 +247,12 @@ impl BuildCache {
             return Vec::new();
         }
         let (scope, most) =
-            (key::own_scope(&self.job.event), (self.segment_bytes() / MERGE as u64).min(MAX_SMALL_BYTES));
+            (self.job.caches.own_scope(), (self.segment_bytes() / MERGE as u64).min(MAX_SMALL_BYTES));
         let small = used
             .iter()
             .filter(|(_, entry)| entry.scope == scope && entry.size <= most && now.contains(&entry.blob()));
         let small: Vec<_> = small.take(MERGE).map(|(segment, entry)| (*segment, entry.blob())).collect();
-        if small.len() == MERGE && key::may_keep(&self.job.event) { small } else { Vec::new() }
+        if small.len() == MERGE && self.job.caches.mode().saves() { small } else { Vec::new() }
     }
 
     /// Also takes objects without a hit: Bazel expects the outputs that it has not downloaded to stay.

@@ -92,7 +92,7 @@ async fn finalize(
         let store = async { job.add_cache(key.clone(), version, blocking(move || Ok(put())).await??).await };
         uploads.complete(&upload, store).await?;
     }
-    let id = (job.repo, key::own_scope(&job.event).into(), key.as_str().into(), version);
+    let id = job.caches.id(&key, version);
     // Clients only need a positive number.
     let created_at = job.state().caches.get(&id).map(|entry| entry.created_at.0.max(1));
     let number = created_at.ok_or_else(|| Error::NotFound(format!("an upload of the cache {key:?}")))?;

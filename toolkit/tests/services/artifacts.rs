@@ -161,6 +161,7 @@ fn push_two_jobs(cluster: &Cluster) {
         triggers,
         numbers_from,
         merge: None.into(),
+        verified: None.into(),
     });
 }
 

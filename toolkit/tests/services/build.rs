@@ -104,7 +104,7 @@ async fn damaged_segment_is_a_miss_and_its_objects_can_be_stored_again() {
 async fn segment_that_cannot_be_stored_gives_a_warning() {
     let cluster = cluster();
     let mut job = Client::new(&cluster, 1, push("main"));
-    job.restart(&cluster, |job| job.repo = RepoId(2));
+    job.move_to(&cluster, RepoId(2));
     job.put(&job.object("a"), "a").await.is(201, "");
     assert!(job.finish(&cluster).await.unwrap().contains("repository"));
 }

@@ -79,7 +79,7 @@ async fn caches_stay_within_their_scope_and_repository_and_forks_only_read() {
     main.get(&main.signed(&own.text("archiveLocation"))).await.is(404, "cannot find the cache");
     fork.reserve("k-fork", 1).await.is(403, "cache write denied:");
     assert_eq!(fork.env["ACTIONS_CACHE_MODE"], "read");
-    main.restart(&cluster, |job| job.repo = RepoId(2));
+    main.move_to(&cluster, RepoId(2));
     main.look_up("k-").await.is(204, "");
 }
 

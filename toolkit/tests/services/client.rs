@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use domain::{AttemptId, Command, Event, EventKind, Fence, Labels, RepoId, Sealed};
-use futures::FutureExt;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use storage::caches::key;
+use storage::caches::CacheAccess;
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 use toolkit::{Access, Job, Limits, Server};
@@ -41,6 +40,8 @@ pub fn cluster() -> Cluster {
         public_badges: false.into(),
         over: None,
         checks: Default::default(),
+        trust: Default::default(),
+        renamed: false.into(),
     });
     cluster
 }
@@ -59,7 +60,7 @@ pub struct Client {
     pub directory: PathBuf,
     node: u64,
     fence: Fence,
-    event: Arc<Event>,
+    caches: CacheAccess,
     access: Access,
     server: Option<Server>,
 }
@@ -100,9 +101,16 @@ impl Client {
         let access = Access::new(([127, 0, 0, 1], 1).into());
         let directory = cluster.dir.path().join(fence.to_string());
         std::fs::create_dir(&directory).unwrap();
-        let env = access.variables(attempt, &event).into_iter().collect();
-        let mut client =
-            Self { attempt, env, directory, node, fence, event: Arc::new(event), access, server: None };
+        let verified = domain::Verified {
+            level: event.trust(),
+            is_protected: false,
+            default_ref: "refs/heads/main".to_owned(),
+            pull_request_head: String::new(),
+        };
+        let event = Event { verified: Some(verified.into()).into(), ..event };
+        let caches = CacheAccess::new(&cluster.node(node).parts().replica.state(), REPO, &event, None);
+        let env = access.variables(attempt, &caches).into_iter().collect();
+        let mut client = Self { attempt, env, directory, node, fence, caches, access, server: None };
         client.restart(cluster, |_| {});
         client
     }
@@ -112,15 +120,19 @@ impl Client {
             storage: cluster.node(self.node),
             attempt: self.attempt,
             fence: self.fence,
-            repo: REPO,
-            event: Arc::clone(&self.event),
-            scopes: std::future::ready(key::scopes(&self.event, "main")).boxed().shared(),
+            caches: self.caches.clone(),
             access: self.access.clone(),
             limits: LIMITS,
             directory: self.directory.clone(),
         };
         change(&mut job);
         self.server = Some(Server::start(job, &self.directory.join("socket")).unwrap());
+    }
+
+    /// Restarts as a job for `main` of another repository.
+    pub fn move_to(&mut self, cluster: &Cluster, repo: RepoId) {
+        let state = cluster.node(self.node).parts().replica.state();
+        self.restart(cluster, |job| job.caches = CacheAccess::new(&state, repo, &push("main"), None));
     }
 
     pub async fn finish(self, cluster: &Cluster) -> Option<String> {

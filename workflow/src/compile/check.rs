@@ -1,6 +1,6 @@
 //! Finds everything in a workflow that Troupe does not support.
 
-use domain::{ActionSource, limits};
+use domain::{ActionSource, EventKind, limits};
 
 use super::job;
 use super::uses::Unfolding;
@@ -30,6 +30,7 @@ pub(crate) fn check(
     for event in &workflow.on {
         trigger(event, c);
     }
+    saving_outside(workflow, c);
     let count = workflow.jobs.len();
     if count > limits::MAX_JOBS_PER_RUN {
         c.unsupported(workflow.jobs_at, format!("{count} jobs, the limit is {}", limits::MAX_JOBS_PER_RUN));
@@ -52,6 +53,19 @@ pub(crate) fn check(
     if is_complete {
         // A called workflow that asks for more permissions than its caller has does not get them.
         calls((workflow, source), files, &Permissions::WriteAll).into_iter().for_each(|one| c.add(one));
+    }
+}
+
+/// GitHub warns here too: there, every later run of the default branch restores such caches.
+fn saving_outside(workflow: &Workflow, c: &mut Complaints) {
+    let mut events = workflow.on.iter().map(|trigger| trigger.event.value.as_str());
+    let Some(event) = events.find(|name| EventKind::named(name).is_some_and(EventKind::is_outside)) else {
+        return;
+    };
+    let modes = workflow.jobs.iter().flat_map(|job| &job.cache_mode).chain(&workflow.cache_mode);
+    for mode in modes.filter(|mode| mode.value.saves()) {
+        let why = "so only outside events and forks restore the caches that its runs save";
+        c.warn(mode.at, format!("strangers can cause {event}, {why}"));
     }
 }
 

@@ -13,11 +13,12 @@ use domain::{
 use super::needs::{depends_on_attempt, depends_on_needs, each};
 use super::permissions::{self, PERMISSIONS};
 use super::values::{flag, image, minutes, text};
-use super::{Mint, Spec, concurrency, inputs, size_of_job};
+use super::{Mint, Spec, cache_mode, concurrency, inputs, size_of_job};
 use crate::compile::{
     DEFAULT_TIMEOUT_MINUTES, Extension, Unfolding, directory_of, extension, lint_of, seconds, spec, variables,
 };
 use crate::complaints::Complaints;
+use crate::contexts::CACHE_MODE;
 use crate::diagnostic::{Diagnostic, cut};
 use crate::expression::{Environment, Object, Status, Value, Visit, to_json};
 use crate::graph::{Before, job_runs};
@@ -268,14 +269,16 @@ impl<'a> Builder<'a> {
         let at = |found: Diagnostic| format!("{}:{found}", place.path);
         self.jobs[index].name.clone_from(&variant.name);
         let permissions = permissions::of(job, place.workflow, (place.contexts, !place.prefix.is_empty()));
-        let permissions = permissions.map(|levels| (PERMISSIONS, levels));
-        self.jobs[index].contexts = contexts_of(&variant.contexts.with(permissions.clone()))?;
+        let cache_mode = cache_mode::of_job(job, place.workflow, place.contexts);
+        let rights = [(PERMISSIONS, permissions), (CACHE_MODE, cache_mode)];
+        let rights = Vec::from_iter(rights.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        self.jobs[index].contexts = contexts_of(&variant.contexts.with(rights.clone()))?;
         if let Some(found) = &job.concurrency {
             self.jobs[index].concurrency = concurrency(found, &variant.contexts).map_err(at)?;
         }
         match &job.work {
             Work::Steps(work) => self.steps(index, job, work, place, variant),
-            Work::Call(call) => self.call(index, call, place, (variant, permissions)),
+            Work::Call(call) => self.call(index, call, place, (variant, rights)),
         }
     }
 
@@ -362,7 +365,7 @@ impl<'a> Builder<'a> {
         mut index: usize,
         call: &Call,
         place: &Place<'_>,
-        (variant, permissions): (&Variant, Option<(&str, Value)>),
+        (variant, rights): (&Variant, Vec<(&str, Value)>),
     ) -> Result<(), String> {
         let at = |message: String| format!("{}:{}", place.path, call.workflow.at.invalid(message));
         let uses = &seen_from(&call.workflow.value, place.source);
@@ -389,7 +392,7 @@ impl<'a> Builder<'a> {
             contexts.insert(name, value.clone());
         }
         contexts.insert("inputs", given);
-        permissions.into_iter().for_each(|(name, levels)| contexts.insert(name, levels));
+        rights.into_iter().for_each(|(name, value)| contexts.insert(name, value));
         let prefix = format!("{}/", self.jobs[index].key);
         if let Some(found) = &called.concurrency {
             let own = concurrency(found, &contexts).map_err(|found| format!("{path}:{found}"))?;
@@ -487,14 +490,14 @@ pub(super) fn is_false(condition: &str) -> String {
     }
 }
 
-/// What differs between jobs, as JSON: the contexts `matrix`, `strategy`, `inputs` and `secrets`, and the permissions of the
-/// token.
+/// What differs between jobs, as JSON: the contexts `matrix`, `strategy`, `inputs` and `secrets`, the permissions of the
+/// token, and the cache mode.
 fn contexts_of(contexts: &Object) -> Result<String, String> {
     let mut kept = Object::default();
     for (name, value) in contexts.iter() {
         let empty = matches!(value, Value::Null)
             || matches!(value, Value::Object(object) if object.is_empty() && !matches!(name, "secrets" | PERMISSIONS));
-        if matches!(name, "matrix" | "strategy" | "inputs" | "secrets" | PERMISSIONS) && !empty {
+        if matches!(name, "matrix" | "strategy" | "inputs" | "secrets" | PERMISSIONS | CACHE_MODE) && !empty {
             kept.insert(name, value.clone());
         }
     }

@@ -1,5 +1,6 @@
 //! Creates runs from workflow files and an event.
 
+mod cache_mode;
 mod decide;
 mod inputs;
 mod jobs;

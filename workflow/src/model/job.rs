@@ -10,7 +10,7 @@ use super::permissions::{Permissions, permissions};
 use super::runs_on::{RunsOn, runs_on};
 use super::step::{Step, steps};
 use super::strategy::{Strategy, strategy};
-use super::workflow::{Defaults, defaults};
+use super::workflow::{Defaults, cache_mode, defaults};
 use crate::complaints::Complaints;
 use crate::diagnostic::At;
 use crate::schema::{JOB_CONDITION, STEP_CONDITION};
@@ -31,6 +31,8 @@ pub struct Job {
     pub concurrency: Option<Concurrency>,
     /// Permissions of the job's token. If missing, the workflow's apply.
     pub permissions: Option<Permissions>,
+    /// If missing, the workflow's applies.
+    pub cache_mode: Option<Located<domain::CacheMode>>,
     pub work: Work,
     /// All keys in the file.
     pub keys: Vec<Located<String>>,
@@ -109,6 +111,7 @@ pub(super) fn job(entry: &Entry<'_>, ids: &mut Ids, c: &mut Complaints) -> Job {
         strategy: of("strategy").map(|node| strategy(node, c)),
         concurrency: of("concurrency").and_then(|node| concurrency(node, c)),
         permissions: of("permissions").and_then(permissions),
+        cache_mode: of("cache-mode").and_then(cache_mode),
         work,
         keys: keys(template),
     }

@@ -1,5 +1,7 @@
 //! Reads a whole workflow. Rules: actions/languageservices `workflow-parser/src/model/convert.ts`.
 
+use domain::CacheMode;
+
 use super::concurrency::{Concurrency, concurrency};
 use super::fields::{Dynamic, Located, entries, get, keys, plain, text};
 use super::identifier::Ids;
@@ -24,6 +26,7 @@ pub struct Workflow {
     pub defaults: Defaults,
     /// Permissions of the run's token.
     pub permissions: Option<Permissions>,
+    pub cache_mode: Option<Located<CacheMode>>,
     pub concurrency: Option<Concurrency>,
     /// In file order.
     pub jobs: Vec<Job>,
@@ -57,11 +60,17 @@ pub(crate) fn workflow(template: &Template, c: &mut Complaints) -> Workflow {
         env: of("env").cloned(),
         defaults: defaults(of("defaults")),
         permissions: of("permissions").and_then(permissions),
+        cache_mode: of("cache-mode").and_then(cache_mode),
         concurrency: of("concurrency").and_then(|node| concurrency(node, c)),
         jobs_at: of("jobs").map_or(template.at, |node| node.at),
         jobs,
         keys: keys(template),
     }
+}
+
+pub(super) fn cache_mode(template: &Template) -> Option<Located<CacheMode>> {
+    let Located { at, value } = plain(template)?;
+    Some(Located { at, value: CacheMode::named(&value)? })
 }
 
 pub(super) fn defaults(template: Option<&Template>) -> Defaults {

@@ -5,7 +5,7 @@ use super::scopes::{
     JOB as IN_JOB, JOB_CONDITION, JOB_DEFAULTS, JOB_SECRETS, NEEDS as AFTER_NEEDS, RUNNER, RUNNER_NO_SECRETS,
 };
 use super::step::STEPS;
-use super::workflow::{CONCURRENCY, DEFAULTS_RUN, PERMISSIONS};
+use super::workflow::{CACHE_MODE, CONCURRENCY, DEFAULTS_RUN, PERMISSIONS};
 use super::{
     ANY, ANY_LIST, Accepted, BOOLEAN, Definition, Mapping, NON_EMPTY, NON_EMPTY_ONE_OR_MORE, NUMBER,
     Property, TEXT, may, must,
@@ -30,6 +30,7 @@ static WITH_STEPS: Mapping = Mapping::of(&[
     may("env", &Definition::within(JOB_SECRETS, &[Accepted::Map(&Mapping::loose(&NON_EMPTY, &TEXT))])),
     may("environment", &ENVIRONMENT),
     may("permissions", &PERMISSIONS),
+    may("cache-mode", &CACHE_MODE),
     may("concurrency", &JOB_CONCURRENCY),
     may("outputs", &OUTPUTS),
     may("defaults", &DEFAULTS),
@@ -46,6 +47,7 @@ static CALL: Mapping = Mapping::of(&[
     may("needs", &NON_EMPTY_ONE_OR_MORE),
     may("if", &CONDITION),
     may("permissions", &PERMISSIONS),
+    may("cache-mode", &CACHE_MODE),
     may("concurrency", &JOB_CONCURRENCY),
     may("strategy", &STRATEGY),
 ]);

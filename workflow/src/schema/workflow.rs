@@ -13,6 +13,7 @@ pub(crate) static WORKFLOW: Definition = Definition::of(&[Accepted::Map(&Mapping
     may("defaults", &DEFAULTS),
     may("env", &ENV),
     may("permissions", &PERMISSIONS),
+    may("cache-mode", &CACHE_MODE),
     may("concurrency", &Definition::within(RUN_NAME, &[Accepted::Text, Accepted::Map(&CONCURRENCY)])),
     must("jobs", &Definition::of(&[Accepted::Map(&Mapping::loose(&NON_EMPTY, &JOB))])),
 ]))]);
@@ -33,6 +34,9 @@ pub(crate) static CONCURRENCY: Mapping = Mapping::of(&[
     may("cancel-in-progress", &BOOLEAN),
     may("queue", &Definition::of(&[Accepted::Words(&["single", "max"])])),
 ]);
+
+pub(crate) static CACHE_MODE: Definition =
+    Definition::of(&[Accepted::Words(&["read", "write", "write-only", "none"])]);
 
 pub(crate) static PERMISSIONS: Definition =
     Definition::of(&[Accepted::Map(&PERMISSION_MAP), Accepted::Words(&["read-all", "write-all"])]);

@@ -6,15 +6,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Blob, CacheEntry, Command, Native, RepoId, Timestamp};
+use domain::{Blob, CacheEntry, Command, Native, RepoId};
 use serde::{Deserialize, Serialize};
 
 use super::inputs::known;
 use super::inside::Inside;
 use super::{Inputs, NativeContext, NativeDone, Post};
+use crate::contexts;
 use storage::blobs::{Put, blocking};
 use storage::caches::archive::Archive;
-use storage::caches::{self, Kept, Paths, Places, Root, key};
+use storage::caches::{self, CacheAccess, Kept, Paths, Places, Root, key};
 
 /// Timeout for telling the cluster about a cache.
 const TOLD_WITHIN: Duration = Duration::from_secs(60);
@@ -66,8 +67,11 @@ async fn keep_or_warn(ctx: &NativeContext, key: &str, path: &str) -> Result<Nati
     Ok(NativeDone::default())
 }
 
-fn repo_of(ctx: &NativeContext) -> Result<RepoId, String> {
-    Ok(ctx.repo.as_ref().ok_or("this run belongs to no repository, so it has no caches")?.0)
+fn access(ctx: &NativeContext) -> Result<CacheAccess, String> {
+    let access = contexts::cache_access(&ctx.parts.replica.state(), ctx.attempt.job);
+    Ok(access
+        .filter(|_| ctx.repo.is_some())
+        .ok_or("this run belongs to no repository, so it has no caches")?)
 }
 
 /// Restores a cache if there is one. The flag says whether the first key matched exactly.
@@ -84,12 +88,15 @@ async fn find(ctx: &NativeContext, with: &Inputs) -> Result<(NativeDone, bool), 
             None
         }
     };
-    let repo = repo_of(ctx)?;
-    let scopes = ctx.parts.cache_scopes(repo, &ctx.event).await;
+    let access = access(ctx)?;
+    if !access.mode().restores() {
+        ctx.lines
+            .say(&format!("Cache not restored: this job has cache-mode: {}", access.mode().as_str()))
+            .await;
+    }
     let state = ctx.parts.replica.state();
     let found = paths.and_then(|paths| {
-        key::find(&state, repo, &scopes, paths.version(), &keys)
-            .map(|(entry, hit)| (entry.clone(), hit, paths))
+        access.find(&state, paths.version(), &keys).map(|(entry, hit)| (entry.clone(), hit, paths))
     });
     drop(state);
     let mut done = NativeDone::default();
@@ -102,7 +109,7 @@ async fn find(ctx: &NativeContext, with: &Inputs) -> Result<(NativeDone, bool), 
         }
         Some((entry, hit, paths)) => match bring(ctx, &entry, paths).await {
             Ok(()) => {
-                used(ctx, repo, &entry).await;
+                used(ctx, access.repo(), &entry).await;
                 ctx.lines
                     .say(&format!("Cache restored from key: {} ({} bytes)", entry.key, entry.size))
                     .await;
@@ -162,18 +169,12 @@ async fn bring(ctx: &NativeContext, entry: &CacheEntry, paths: Paths) -> Result<
 async fn keep(ctx: &NativeContext, key: &str, path: &str) -> Result<(), String> {
     key::check(key).map_err(|e| e.to_string())?;
     let paths = Paths::parse(path, &ctx.workspace.path).map_err(|e| e.to_string())?;
-    let repo = repo_of(ctx)?;
-    if !key::may_keep(&ctx.event) {
-        ctx.lines.say("Caches are not saved for runs from forks.").await;
+    let (access, version) = (access(ctx)?, paths.version());
+    if let Err(denied) = access.check_save() {
+        ctx.lines.say(&format!("Cache not saved: {denied}")).await;
         return Ok(());
     }
-    let (scope, version) = (key::own_scope(&ctx.event), paths.version());
-    let same = |entry: &CacheEntry| entry.scope == scope && entry.key == key && entry.version == version;
-    let state = ctx.parts.replica.state();
-    // A cache on a lost node does not count, because nobody can restore it.
-    let is_there = state.caches_of(repo).any(|(_, entry)| same(entry) && state.can_be_had(entry));
-    drop(state);
-    if is_there {
+    if access.is_saved(&ctx.parts.replica.state(), key, version) {
         ctx.lines.say(&format!("Cache with key {key} already exists, not saving.")).await;
         return Ok(());
     }
@@ -185,7 +186,7 @@ async fn keep(ctx: &NativeContext, key: &str, path: &str) -> Result<(), String> 
             pack(parts.blobs.begin()?, &workspace, inside, &paths, limits).map_err(io::Error::other)?;
         Ok::<_, io::Error>((put.finish()?, kept))
     });
-    let (Blob { size, digest }, kept) =
+    let (blob @ Blob { size, .. }, kept) =
         packed.await.map_err(|join| join.to_string())?.map_err(|e| e.to_string())?;
     for line in &kept.left_out {
         ctx.lines.say(&format!("not saved: {line}")).await;
@@ -202,18 +203,12 @@ async fn keep(ctx: &NativeContext, key: &str, path: &str) -> Result<(), String> 
             ctx.parts.caches_quota()
         ));
     }
-    let now = Timestamp(0);
-    let entry = CacheEntry {
-        scope,
-        key: key.to_owned(),
-        version,
-        size,
-        digest,
-        node: ctx.parts.options.node,
-        created_at: now,
-        used_at: now,
-    };
-    ctx.parts.storage.add_cache(repo, entry, ctx.parts.caches_quota()).await.map_err(|e| e.to_string())?;
+    let entry = access.entry(key.to_owned(), version, blob, ctx.parts.options.node);
+    ctx.parts
+        .storage
+        .add_cache(access.repo(), entry, ctx.parts.caches_quota())
+        .await
+        .map_err(|e| e.to_string())?;
     ctx.lines.say(&format!("Cache saved with key: {key} ({size} bytes, {} of files)", kept.bytes)).await;
     Ok(())
 }

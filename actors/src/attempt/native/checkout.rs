@@ -6,13 +6,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use domain::{Merge, Native, Repo};
+use domain::{Merge, Native, Repo, Resource};
 use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
 
 use super::credentials::{Credentials, Pushing};
 use super::inputs::{Known, known};
-use super::{Inputs, NativeContext, NativeDone};
+use super::{Inputs, NativeContext, NativeDone, fork_guard};
 use crate::contexts::urls;
 use addresses::Trust;
 use sources::{
@@ -139,7 +139,16 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     let inputs = known(ctx, Native::Checkout, with).await;
     let mut wanted = Wanted::of(&inputs, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
     wanted.path = below(&ctx.workspace.path, &wanted.path)?;
+    let allows_forks = inputs.is_true(fork_guard::INPUT);
     if !wanted.repository.is_empty() {
+        if !allows_forks {
+            fork_guard::check_repository(
+                &ctx.parts.replica.state(),
+                &ctx.event,
+                &wanted.repository,
+                &wanted.git_ref,
+            )?;
+        }
         return other(ctx, wanted).await;
     }
     let url = ctx.parts.mirrors.url_of(repo)?;
@@ -160,22 +169,24 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         (false, true) => (String::new(), commit),
         (false, false) => (git_ref, String::new()),
     };
-    let (parts, is_stranger) = (&ctx.parts, ctx.event.from_fork);
+    let (parts, credential_scope) = (&ctx.parts, repo.credential_scope(&ctx.event, &url.repository()));
     let sparse = (!wanted.sparse.is_empty()).then_some(Sparse { patterns: wanted.sparse, cone: wanted.cone });
     let submodules = match wanted.submodules {
         Nesting::None => None,
         nesting => Some(Submodules {
             mirrors: parts.mirrors.clone(),
             repo: *id,
-            url: wanted
+            url: url.clone(),
+            credential_scope: credential_scope.clone(),
+            // Mirrors that were filled with credentials are shared, so a fork must not even try its own.
+            job_url: wanted
                 .credentials
                 .for_fetching(web.as_ref().unwrap_or(&url))?
-                .unwrap_or_else(|| url.clone()),
-            given: !is_stranger,
+                .filter(|_| ctx.event.may_use(Resource::Submodules)),
             recursive: nesting == Nesting::All,
         }),
     };
-    let large_files = wanted.lfs.then(|| LargeFiles { url: url.clone(), given: !is_stranger });
+    let large_files = wanted.lfs.then(|| LargeFiles { url: url.clone(), credential_scope });
     let source = Source { repo: *id, url, git_ref: wanted_ref, commit: wanted_commit };
     let since = Instant::now();
     let Point { git_ref, commit } = match merge {
@@ -192,18 +203,15 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         ctx.lines.warn(&format!("branches and tags may be out of date: {error}")).await;
     }
     let mirror: PathBuf = parts.mirrors.dir(*id);
-    if is_stranger && commit != ctx.event.commit && merge.is_none() {
-        let seen = parts.mirrors.is_seen(&source, &commit).await;
-        if !seen.map_err(|e| e.to_string())? {
-            return Err(format!("ref: {commit} is on no branch and no tag, and this run is for a fork"));
-        }
+    if merge.is_none() {
+        fork_guard::check_commit(&parts.mirrors, &ctx.event, &source, &commit, allows_forks).await?;
     }
     // The published action gives the ref as the step spells it.
     let spelled = if merge.is_some() || source.git_ref.is_empty() { &git_ref } else { &source.git_ref };
     let outputs = [("ref", spelled), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
     // Images that the job's own engine builds may get a copy of the workspace, but never the mirror's objects.
-    let shares_objects = !is_stranger && ctx.engine.is_none();
+    let shares_objects = ctx.event.may_use(Resource::GitObjects) && ctx.engine.is_none();
     let staged = Checkout {
         objects_seen_at: shares_objects.then(|| parts.seen(&mirror.join("objects"), OBJECTS)),
         over: None,

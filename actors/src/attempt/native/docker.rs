@@ -66,7 +66,9 @@ pub(super) async fn run(
     let access = toolkit::access(ctx.directories.clone()).await;
     let access = access.map_err(|e| format!("cannot read the job's runtime token: {e}"))?;
     mounts.extend(access.is_some().then(|| toolkit::mount(&ctx.directories)));
-    let defaults = access.map(|access| access.variables(ctx.attempt, &ctx.event)).unwrap_or_default();
+    let caches = crate::contexts::cache_access(&ctx.parts.replica.state(), ctx.attempt.job);
+    let defaults =
+        access.zip(caches).map(|(access, caches)| access.variables(ctx.attempt, &caches)).unwrap_or_default();
     let is_pulled = matches!(image, Image::Name(_));
     let image = match image {
         Image::Name(name) => {
@@ -88,7 +90,7 @@ pub(super) async fn run(
             }
         }
     };
-    let devices = parts.devices(ctx.attempt.job, ctx.event.from_fork).map_err(|e| e.to_string())?;
+    let devices = parts.devices(ctx.attempt.job, &ctx.event).map_err(|e| e.to_string())?;
     let spec = BesideSpec {
         attempt: ctx.attempt,
         fence: ctx.fence,

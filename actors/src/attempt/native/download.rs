@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::{Native, RunId};
+use domain::{Native, Resource, RunId};
 use futures::TryStreamExt;
 use storage::artifacts::catalog::{self, Listed};
 use storage::artifacts::{Layout, NamePattern, Reader, named, write_file};
@@ -71,14 +71,17 @@ fn is_own(ctx: &NativeContext, inputs: &Known, (input, variable): (&str, &str)) 
 /// The run that `run-id` names, unless it is this one. As on GitHub, that needs `github-token`. The token itself may
 /// be empty here.
 fn other_run(ctx: &NativeContext, inputs: &Known) -> Result<Option<RunId>, String> {
+    let may_read_all = ctx.event.may_use(Resource::OtherArtifacts);
     if !inputs.has("github-token") {
         return Ok(None);
     } else if !is_own(ctx, inputs, ("repository", "GITHUB_REPOSITORY")) {
         return Err("repository: only artifacts of the run's own repository can be downloaded".to_owned());
     } else if is_own(ctx, inputs, ("run-id", "GITHUB_RUN_ID")) {
         return Ok(None);
-    } else if ctx.event.from_fork && ctx.event.cause.is_none() {
-        return Err("run-id: a run for a fork can download only its own artifacts".to_owned());
+    } else if !may_read_all && ctx.event.cause.is_none() {
+        return Err(
+            "run-id: a run for a fork or for Dependabot can download only its own artifacts".to_owned()
+        );
     }
     let (state, named) = (ctx.parts.replica.state(), inputs.get("run-id"));
     // The event names a rerun by the id of its first run.
@@ -86,7 +89,7 @@ fn other_run(ctx: &NativeContext, inputs: &Known) -> Result<Option<RunId>, Strin
         state.runs.get(cause).is_some_and(|run| run.github_id(*cause, state.first_runs.get(cause)) == named)
     };
     let run = ctx.event.cause.filter(is_cause);
-    let run = run.or_else(|| state.find_run(named.parse().ok()?).filter(|_| !ctx.event.from_fork));
+    let run = run.or_else(|| state.find_run(named.parse().ok()?).filter(|_| may_read_all));
     let repo = ctx.repo.as_ref().map(|(id, _)| *id);
     let run = run.filter(|run| repo.is_some() && state.runs.get(run).is_some_and(|run| run.repo == repo));
     run.map(Some)

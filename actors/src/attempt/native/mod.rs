@@ -8,6 +8,7 @@ mod checkout;
 mod credentials;
 mod docker;
 mod download;
+mod fork_guard;
 mod inputs;
 mod inside;
 mod upload;

@@ -64,6 +64,8 @@ impl Cluster {
             public_badges: false.into(),
             over: None,
             checks: Default::default(),
+            trust: Default::default(),
+            renamed: false.into(),
         });
         let (repo, name, value) = (REPO, "V".to_owned(), "of the repository".to_owned());
         cluster.done(Command::PutVariable { repo, name, value });
@@ -91,6 +93,7 @@ impl Cluster {
             triggers: None,
             numbers_from: None,
             merge: None.into(),
+            verified: None.into(),
         });
         cluster
     }

@@ -9,6 +9,8 @@ use domain::{
 use forge::Forge;
 use forge::status::State;
 
+use crate::contexts::urls::name_at_forge;
+
 /// A commit status and its destination. The token is still sealed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Message {
@@ -31,7 +33,7 @@ pub(super) fn of(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Me
     let repo = state.repos.get(&run.repo?)?;
     let StatusApi { forge, api_url, token } = repo.access.status.as_ref()?;
     let forge = Forge::ALL.into_iter().find(|known| known.as_str() == forge)?;
-    if run.event.commit.is_empty() {
+    if run.event.status_commit().is_empty() {
         return None;
     }
     let ((told, description), job) = match job.map(|index| JobId { run: id, index }) {
@@ -43,7 +45,7 @@ pub(super) fn of(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Me
         api_url: api_url.clone(),
         name: repo.name.to_string(),
         repository: name_at_forge(repo, forge),
-        commit: run.event.commit.clone(),
+        commit: run.event.status_commit().to_owned(),
         state: told,
         context: context(state, repo, run, job),
         description,
@@ -150,49 +152,9 @@ fn seconds(all: u64) -> String {
     }
 }
 
-/// The repository's name on its forge.
-pub(in crate::queue) fn name_at_forge(repo: &Repo, forge: Forge) -> String {
-    named(repo.name.as_str(), &repo.clone_url, forge)
-}
-
-/// The name is the path of the clone URL. Bitbucket Data Center has one part before it (`scm`), and only
-/// GitLab has more than two parts. If the name in this cluster is the end of that path, it is used instead.
-fn named(name: &str, clone_url: &str, forge: Forge) -> String {
-    let path = match clone_url.split_once("://") {
-        Some((_, rest)) => rest.split_once('/').map_or("", |(_, path)| path),
-        None => clone_url,
-    };
-    let path = path.trim_end_matches('/').trim_end_matches(".git").trim_matches('/');
-    let is_end = path.strip_suffix(name).is_some_and(|before| before.is_empty() || before.ends_with('/'));
-    if name.contains('/') && is_end {
-        return name.to_owned();
-    }
-    let parts: Vec<&str> = path.split('/').collect();
-    match forge {
-        Forge::GitLab => path.to_owned(),
-        _ => parts[parts.len().saturating_sub(2)..].join("/"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn name_at_forge_comes_from_the_clone_url() {
-        for (name, url, forge, wanted) in [
-            ("app", "https://github.com/team/app.git", Forge::GitHub, "team/app"),
-            ("team/app", "https://github.com/team/app", Forge::GitHub, "team/app"),
-            ("app", "ssh://git@h:7999/TEAM/app.git", Forge::BitbucketDataCenter, "TEAM/app"),
-            ("app", "https://h/scm/team/app.git", Forge::BitbucketDataCenter, "team/app"),
-            ("app", "https://h/group/sub/app.git/", Forge::GitLab, "group/sub/app"),
-            ("sub/app", "https://h/gitlab/sub/app.git", Forge::GitLab, "sub/app"),
-            ("b/app", "https://h/team/club/app.git", Forge::GitLab, "team/club/app"),
-            ("other/name", "https://codeberg.org/team/app.git", Forge::Forgejo, "team/app"),
-        ] {
-            assert_eq!(named(name, url, forge), wanted, "{name} {url}");
-        }
-    }
 
     #[test]
     fn times_are_short() {

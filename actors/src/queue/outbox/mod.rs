@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::lanes::{Failure, Lanes, Waiting};
 use self::message::Message;
-pub(super) use self::message::name_at_forge;
 use super::Shared;
 use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
 use crate::post::{Answer, Post};
@@ -145,7 +144,7 @@ fn waiting<'a>(
         let of = state.runs.get(&run)?;
         let repo = of.repo?;
         let server = state.repos.get(&repo)?.access.status.as_ref()?.api_url.clone();
-        Some(Waiting { run, job, repo, commit: of.event.commit.clone(), server })
+        Some(Waiting { run, job, repo, commit: of.event.status_commit().to_owned(), server })
     })
 }
 

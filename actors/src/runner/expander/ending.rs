@@ -109,13 +109,13 @@ pub(super) fn of(trouble: Trouble, delivery: &Delivery, now: Timestamp) -> Endin
         Trouble::Missing(why) if event.kind.is_of_pull_request() && is_closed(event) => {
             return Ending::Nothing(format!("{why}: the pull request is closed, and its branch is gone"));
         }
-        Trouble::Missing(why) if event.kind.is_of_pull_request() && !event.from_fork => {
+        Trouble::Missing(why) if event.has_foreign_head() => {
+            format!("{why}: the forge offers no ref from which git can fetch the commits of this fork")
+        }
+        Trouble::Missing(why) if event.kind.is_of_pull_request() => {
             return Ending::Nothing(format!(
                 "{why}: its branch was deleted or force-pushed before it was read"
             ));
-        }
-        Trouble::Missing(why) if event.from_fork => {
-            format!("{why}: the forge offers no ref from which git can fetch the commits of this fork")
         }
         Trouble::Missing(why) if !is_awaited(event.kind) => return Ending::Nothing(why),
         Trouble::Outside(why) => format!("gave up after 7 days: {why}"),

@@ -87,6 +87,8 @@ mod tests {
                 public_badges: false.into(),
                 over: None,
                 checks: Default::default(),
+                trust: Default::default(),
+                renamed: false.into(),
             },
         );
         let pushes = [

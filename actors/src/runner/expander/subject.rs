@@ -11,7 +11,7 @@ use workflow::contexts;
 use super::ending::{self, Trouble};
 
 pub(super) struct Subject {
-    /// The full ref. Empty if only the commit is known.
+    /// The full ref, which contains the commit. Empty if only the commit is known.
     pub git_ref: String,
     pub commit: String,
     /// Whether the commit belongs to the repository. If not, the workflow files must come from another one.
@@ -34,31 +34,63 @@ pub(super) async fn find(
         };
         return Ok(Subject { git_ref: event.git_ref.clone(), commit, is_own: true });
     }
-    let Point { git_ref, commit } = match event.kind {
-        EventKind::Push | EventKind::MergeGroup if !event.commit.is_empty() => {
-            mirrors.ensure_on_ref(&named).await?
+    if event.kind.is_of_pull_request() {
+        return of_pull_request(mirrors, event, &named).await;
+    }
+    if matches!(event.kind, EventKind::Deployment | EventKind::DeploymentStatus) {
+        return of_deployment(mirrors, &named, since).await;
+    }
+    let Point { git_ref, commit } = match event.commit.is_empty() || event.kind.is_of_default_branch() {
+        true => mirrors.ensure(&named).await?,
+        false => mirrors.ensure_on_ref(&named).await?,
+    };
+    Ok(Subject { git_ref, commit, is_own: true })
+}
+
+/// If a pull request claims to come from the repository itself, its commit must be on one of the repository's
+/// branches. Otherwise it may be a stranger's commit. Once the pull request is closed, its branch may be gone, so its
+/// runs use the workflow files of the target branch.
+async fn of_pull_request(mirrors: &Mirrors, event: &Event, named: &Source) -> Result<Subject, Trouble> {
+    let Point { git_ref, commit } = mirrors.ensure(named).await?;
+    let is_own = event.has_foreign_head() || mirrors.is_seen(named, &commit).await?;
+    if !event.has_foreign_head() && !ending::is_closed(event) {
+        if !is_own {
+            return Err(on_no_branch(&commit));
         }
-        _ => mirrors.ensure(&named).await?,
-    };
-    let is_deployment = matches!(event.kind, EventKind::Deployment | EventKind::DeploymentStatus);
-    // If a pull request claims to come from the repository itself, its commit must be on one of the
-    // repository's branches. Otherwise it may be a stranger's commit. Once the pull request is closed, its
-    // branch may be gone, so its runs use the workflow files of the target branch. Services also deploy pull
-    // requests of strangers.
-    let may_be_a_strangers = event.kind.is_of_pull_request() || is_deployment;
-    let is_own = !may_be_a_strangers || event.from_fork || mirrors.is_seen(&named, &commit).await?;
-    if !is_own && (is_deployment || !ending::is_closed(event)) {
-        return Err(Trouble::Missing(format!("{commit} was found on no branch of the repository")));
+        // Bitbucket Data Center may update its refs only when somebody looks at the pull request.
+        if !git_ref.starts_with("refs/pull-requests/") {
+            match mirrors.ensure_on_ref(named).await {
+                // Some forges have no refs for pull requests.
+                Err(Error::NoSuchCommit { .. }) if !mirrors.has_ref(named.repo, &git_ref).await => {}
+                found => drop(found?),
+            }
+        }
     }
-    if !is_deployment || git_ref.is_empty() {
-        return Ok(Subject { git_ref, commit, is_own });
-    }
-    // GitHub does not say whether a branch or a tag was deployed.
-    let git_ref = match mirrors.look_up(&source(&git_ref, ""), since).await {
-        Err(Error::NoSuchCommit { .. }) => String::new(),
-        found => found?.git_ref,
-    };
     Ok(Subject { git_ref, commit, is_own })
+}
+
+/// Services also deploy pull requests of strangers, and may pair any commit with any ref.
+async fn of_deployment(mirrors: &Mirrors, named: &Source, since: Instant) -> Result<Subject, Trouble> {
+    let commit = mirrors.ensure(named).await?.commit;
+    if !mirrors.is_seen(named, &commit).await? {
+        return Err(on_no_branch(&commit));
+    }
+    let containing = async {
+        // GitHub does not say whether a branch or a tag was deployed.
+        let Point { git_ref, .. } =
+            mirrors.look_up(&Source { commit: String::new(), ..named.clone() }, since).await?;
+        mirrors.ensure_on_ref(&Source { git_ref, ..named.clone() }).await
+    };
+    let found = if named.git_ref.is_empty() { None } else { Some(containing.await) };
+    let git_ref = match found {
+        None | Some(Err(Error::NoSuchCommit { .. })) => String::new(),
+        Some(found) => found?.git_ref,
+    };
+    Ok(Subject { git_ref, commit, is_own: true })
+}
+
+fn on_no_branch(commit: &str) -> Trouble {
+    Trouble::Missing(format!("{commit} was found on no branch of the repository"))
 }
 
 /// Where the head of a pull request is, if the runs do not use it: `paths` filters do. If the forge has other refs

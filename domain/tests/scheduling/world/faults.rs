@@ -135,6 +135,7 @@ impl World {
             node,
             created_at: now,
             used_at: now,
+            trust: None.into(),
         };
         self.log.try_apply(Command::PutCache { repo, entry, most_bytes: 2 }, Fact::CacheSaved);
     }

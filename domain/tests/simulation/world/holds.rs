@@ -41,7 +41,14 @@ impl World {
         let (name, approval) = (format!("env{}", one.a % 2), one.b & 12 != 0);
         let command = match one.b & 3 {
             0 => Command::RemoveEnvironment { repo: REPO, name },
-            _ => Command::PutEnvironment { repo: REPO, name, approval, prevent_self_review: None.into() },
+            _ => Command::PutEnvironment {
+                repo: REPO,
+                name,
+                approval,
+                prevent_self_review: None.into(),
+                refs: None.into(),
+                wait_seconds: None.into(),
+            },
         };
         self.apply(command).map(drop)
     }

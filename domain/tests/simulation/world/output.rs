@@ -50,6 +50,7 @@ impl World {
                     node,
                     created_at,
                     used_at,
+                    trust: None.into(),
                 };
                 Command::PutCache { repo: REPO, entry, most_bytes: 20 }
             }

@@ -7,7 +7,7 @@ use domain::{CacheEntry, CacheId, ClusterState, RepoId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::names::{NODE_ID, SHA256};
+use super::names::{NODE_ID, SHA256, TRUST_LEVELS};
 
 /// A cache: files that jobs keep for later jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -16,6 +16,11 @@ pub struct CacheView {
     pub key: String,
     /// Full ref whose runs find this cache first.
     pub scope: String,
+    /// Trust level of the run that saved it. No run of a higher level restores it. Omitted for caches from before
+    /// release 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("enum" = TRUST_LEVELS))]
+    pub trust: Option<String>,
     /// Hash of the cached paths. Caches with the same key and scope can differ in it.
     #[schemars(extend("pattern" = SHA256))]
     pub version: String,
@@ -43,6 +48,7 @@ impl CacheView {
         Self {
             key: entry.key.clone(),
             scope: entry.scope.clone(),
+            trust: entry.trust.map(|level| level.as_str().to_owned()),
             version: hex::encode(entry.version),
             size: entry.size,
             sha256: hex::encode(entry.digest),

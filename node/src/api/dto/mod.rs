@@ -43,7 +43,8 @@ pub use policy::{GroupPolicy, PolicyPut, PoolPolicy, PoolStrategy, QueueLimits, 
 pub use queue::{QueueView, ScopeView, TurnView};
 pub use repos::{
     Accepted, DeliveryCancelled, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutSecret, PutStatuses, RepoPut,
-    RepoRemoved, RepoView, STATUS_FORGES, SecretNames, SecretPut, SecretRemoved, StatusesView,
+    RepoRemoved, RepoView, STATUS_FORGES, SecretLimitsView, SecretNames, SecretPut, SecretRemoved,
+    StatusesView,
 };
 pub use requirements::RequirementsView;
 pub use runs::{

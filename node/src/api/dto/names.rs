@@ -33,6 +33,7 @@ pub const WAITS: &[&str] = &[
     "paused",
     "approval",
     "review",
+    "wait_timer",
     "backoff",
     "max_parallel",
     "concurrency",
@@ -46,6 +47,7 @@ pub const WAITS: &[&str] = &[
 /// Why a node cannot take a job.
 pub const REJECTIONS: &[&str] =
     &["lost", "label", "expression", "taint", "too_small", "draining", "full", "reserved", "unavailable"];
+pub const TRUST_LEVELS: [&str; 4] = ["fork", "outside_event", "branch", "protected_ref"];
 /// Severities of annotations.
 pub const LEVELS: [&str; 3] = ["notice", "warning", "error"];
 pub const DELIVERY_STATES: [&str; 3] = ["pending", "expanding", "expanded"];

@@ -17,7 +17,7 @@ pub(super) fn of(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) 
         }
         JobState::Queued => waits.why(id, job).map(|why| why.to_string()),
         JobState::Finished(outcome) => ended(state, id, job, outcome).filter(|why| !why.is_empty()),
-        JobState::Held => state.hold(id).map(|hold| held(hold, id, job)),
+        JobState::Held => state.hold(id).map(|hold| held(state, hold, id, job)),
         JobState::Deciding => Some("its expressions are being evaluated".to_owned()),
         JobState::Open => Some("waits for its members".to_owned()),
         JobState::Placed | JobState::Running => {
@@ -35,8 +35,17 @@ pub(super) fn of(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) 
     }
 }
 
-fn held(hold: Hold, id: JobId, job: &Job) -> String {
+fn held(state: &ClusterState, hold: Hold, id: JobId, job: &Job) -> String {
     match hold {
+        Hold::WaitTimer => {
+            let (environment, until) =
+                (job.environment.as_deref().unwrap_or_default(), state.backoffs.get(&id));
+            format!(
+                "{} {environment:?} until {}",
+                hold.as_str(),
+                pages::text::rfc3339(until.map_or(0, |at| at.0))
+            )
+        }
         Hold::Approval => format!("{}: troupe run approve {}", hold.as_str(), id.run),
         Hold::Review => {
             let environment = job.environment.as_deref().unwrap_or_default();

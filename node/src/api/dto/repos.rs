@@ -1,6 +1,10 @@
 //! Repositories, secrets and deliveries as the API shows them. No answer contains a secret or a credential.
 
-use domain::{CloneAs, ClusterState, Delivery, DeliveryId, DeliveryState, Repo};
+use std::collections::BTreeMap;
+
+use domain::{
+    CloneAs, ClusterState, Delivery, DeliveryId, DeliveryState, EventKind, Repo, RepoId, SecretLimits,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sources::CloneUrl;
@@ -48,12 +52,12 @@ pub struct PutRepo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approve_forks: Option<bool>,
     /// True if every job gets a Docker engine of its own, for `docker build`, Compose and the like. Whoever can
-    /// push to the repository can then become root on its nodes. Jobs for commits from forks never get one.
+    /// push to the repository can then become root on its nodes. Forks and outside events never get one.
     /// Default for a new repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker: Option<bool>,
-    /// True if workflows of other repositories may use its actions and workflows even if it is private. Runs for
-    /// forks cannot use those of a private repository. Default for a new repository: false.
+    /// True if the repositories of `shares_actions_with` may use its actions and workflows even if it is private. Runs
+    /// for forks cannot use those of a private repository. Default for a new repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares_actions: Option<bool>,
     /// True if its badges can be read without a token. Default for a new repository: false.
@@ -70,6 +74,30 @@ pub struct PutRepo {
     /// True if each job has a commit status beside that of its run. Default for a new repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_statuses: Option<bool>,
+    /// Branches and full refs that are protected beside the default branch, with `*`, `**` and a leading `!`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protected_refs: Option<Vec<String>>,
+    /// Other repositories on its server that its credentials may fetch submodules and large files from: paths such as
+    /// `acme/lib`, beginnings such as `acme/*`, or URLs. Default for a new repository: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub submodules: Option<Vec<String>>,
+    /// Repositories that may use its actions: names such as `acme/web`, or beginnings such as `acme/*`. Default when
+    /// `shares_actions` is turned on: those whose names differ only after the last `/`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shares_actions_with: Option<Vec<String>>,
+    /// True if protected refs have their own named volumes, and outside events none. Default for a new repository: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub separate_volumes: Option<bool>,
+    /// Its id on its forge, for `github.repository_id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forge_id: Option<u64>,
+    /// The id of its owner on its forge, for `github.repository_owner_id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forge_owner_id: Option<u64>,
+    /// True if a new clone URL leads to the same repository, after a rename or a move. Otherwise such a URL replaces the
+    /// repository by a new one.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub renamed: bool,
 }
 
 // Not derived, so that secrets are never shown.
@@ -144,6 +172,27 @@ pub struct RepoView {
     /// True if each job has a commit status.
     #[serde(default)]
     pub job_statuses: bool,
+    /// Its id in this cluster. Another source gets another one.
+    #[serde(default)]
+    pub id: u64,
+    /// Its id on its forge; null if none is registered. `github.repository_id` is then `id`.
+    #[serde(default)]
+    pub forge_id: Option<u64>,
+    /// The id of its owner on its forge; null if none is registered.
+    #[serde(default)]
+    pub forge_owner_id: Option<u64>,
+    /// Patterns of the refs that are protected beside the default branch.
+    #[serde(default)]
+    pub protected_refs: Vec<String>,
+    /// Other repositories that its credentials may fetch; null for all, as before release 0.3.
+    #[serde(default)]
+    pub submodules: Option<Vec<String>>,
+    /// Repositories that may use its actions if it shares them; null for all, as before release 0.3.
+    #[serde(default)]
+    pub shares_actions_with: Option<Vec<String>>,
+    /// True if protected refs have their own named volumes.
+    #[serde(default)]
+    pub separate_volumes: bool,
     /// Labels added to every job of the repository.
     pub labels: Vec<String>,
     /// Time when the repository was registered.
@@ -162,7 +211,7 @@ pub struct StatusesView {
 
 impl RepoView {
     #[must_use]
-    pub fn of(repo: &Repo) -> Self {
+    pub fn of(id: RepoId, repo: &Repo) -> Self {
         // A URL that cannot be parsed cannot be redacted, so show nothing of it.
         let clone_url = CloneUrl::parse(&repo.clone_url).map_or_else(|_| String::new(), |url| url.redacted());
         let cloned_with = match repo.access.clone {
@@ -184,6 +233,13 @@ impl RepoView {
             builds_merge: repo.checks.builds_merge,
             shares_status_names: repo.checks.shares_status_names,
             job_statuses: repo.checks.has_job_statuses,
+            id: id.numeric(),
+            forge_id: repo.trust.forge_id,
+            forge_owner_id: repo.trust.forge_owner_id,
+            protected_refs: repo.trust.protected_refs.clone(),
+            submodules: repo.trust.submodules.clone(),
+            shares_actions_with: repo.trust.action_users.clone(),
+            separate_volumes: repo.trust.separates_volumes,
             labels: repo.labels.iter().map(str::to_owned).collect(),
             created_at: repo.created_at.0,
         }
@@ -191,12 +247,60 @@ impl RepoView {
 }
 
 /// A secret to store.
-#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutSecret {
-    /// Value of the secret: text of 1 byte to 48 KiB. It is never shown again.
-    #[schemars(length(min = 1, max = MAX_SECRET_BYTES))]
-    pub value: String,
+    /// Value of the secret: text of 1 byte to 48 KiB. It is never shown again. May be omitted if only the limits change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", length(min = 1, max = MAX_SECRET_BYTES))]
+    pub value: Option<String>,
+    /// Replaces all limits of the secret. If omitted, they stay as they are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<SecretLimitsView>,
+}
+
+/// The runs that get a secret. A run must match each list that is not empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SecretLimitsView {
+    /// Branches and full refs, with `*`, `**` and a leading `!`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refs: Vec<String>,
+    /// Events, such as `push`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<String>,
+    /// Paths or names of the workflow files that start the runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workflows: Vec<String>,
+}
+
+impl SecretLimitsView {
+    #[must_use]
+    pub fn of(limits: &SecretLimits) -> Self {
+        let events = limits.events.iter().map(|kind| kind.as_str().to_owned()).collect();
+        Self { refs: limits.refs.clone(), events, workflows: limits.workflows.clone() }
+    }
+
+    /// # Errors
+    /// Names an unknown event.
+    pub fn parse(self) -> Result<SecretLimits, String> {
+        let kind = |name: &String| {
+            EventKind::named(name)
+                .ok_or_else(|| format!("expected one event such as push, found {name:.80?}"))
+        };
+        let events = self.events.iter().map(kind).collect::<Result<_, _>>()?;
+        let workflows = self.workflows.iter().map(|path| path.trim_start_matches("./").to_owned()).collect();
+        Ok(SecretLimits { refs: self.refs, events, workflows })
+    }
+}
+
+impl std::fmt::Display for SecretLimitsView {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let lists = [("refs", &self.refs), ("events", &self.events), ("workflows", &self.workflows)];
+        let set = lists.iter().filter(|(_, list)| !list.is_empty());
+        let parts = Vec::from_iter(set.map(|(name, list)| format!("{name} {}", list.join(", "))));
+        if parts.is_empty() { f.write_str("no limits") } else { write!(f, "only {}", parts.join("; ")) }
+    }
 }
 
 /// Answer to storing a secret.
@@ -223,6 +327,9 @@ pub struct SecretNames {
     /// Names in alphabetical order; at most 100.
     #[schemars(inner(regex(pattern = SECRET_NAME)))]
     pub names: Vec<String>,
+    /// Limits of the secrets that have some, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<String, SecretLimitsView>,
 }
 
 /// Answer to registering or changing a repository.
@@ -237,6 +344,10 @@ pub struct RepoPut {
     /// to. Those of an environment are listed as `ENVIRONMENT/NAME`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dropped_secrets: Vec<String>,
+    /// True if the new clone URL leads to another repository. That has none of the old one's secrets, variables, caches,
+    /// volumes and runs.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub replaced: bool,
 }
 
 /// Answer to removing a repository.

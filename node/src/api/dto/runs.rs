@@ -205,6 +205,10 @@ pub struct RunView {
     /// What the run's jobs see as `github.run_id`. Requests may name the run by it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub github_run_id: Option<String>,
+    /// Trust level, which decides what the jobs may use. Omitted for an ad hoc job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("enum" = names::TRUST_LEVELS))]
+    pub trust: Option<String>,
     /// Title of the run: the workflow's `run-name`, or the first line of the commit message.
     pub title: String,
     /// Who caused the run.
@@ -289,6 +293,7 @@ impl RunView {
             commit: run.event.commit.clone(),
             merge_commit: run.event.merge.as_ref().map(|merge| merge.commit.clone()),
             github_run_id: run.is_like_github.then(|| run.github_id(id, state.first_runs.get(&id))),
+            trust: run.repo.map(|_| run.event.trust().as_str().to_owned()),
             title: if run.title.is_empty() { run.event.title.clone() } else { run.title.to_string() },
             sender: run.event.sender.clone(),
             delivery: run.delivery.map(|id| id.to_string()),
@@ -442,7 +447,7 @@ impl JobView {
                 .get(&id)
                 .filter(|review| !review.is_open())
                 .map(|review| review.by.to_string()),
-            retry_at: state.backoffs.get(&id).and_then(|at| time(*at)),
+            retry_at: state.backoffs.get(&id).filter(|_| job.attempts > 0).and_then(|at| time(*at)),
             priority: job.priority,
             labels: job.labels.iter().map(str::to_owned).collect(),
             requirements: RequirementsView::of(job),

@@ -43,15 +43,24 @@ pub struct VariableRemoved {
     pub removed: String,
 }
 
-/// An environment to register or to change.
+/// An environment to register or to change. Omitted fields stay as they are.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutEnvironment {
     /// True if jobs for this environment wait for approval.
-    pub approval: bool,
-    /// True if the token that started a run cannot approve its jobs. If omitted, the setting stays as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "bool")]
+    pub approval: Option<bool>,
+    /// True if the token that started a run cannot approve its jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prevent_self_review: Option<bool>,
+    /// Branches and full refs whose runs may use it, with `*`, `**` and a leading `!`. Empty for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refs: Option<Vec<String>>,
+    /// Seconds that its jobs wait before they start, at most 2592000 (30 days).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = domain::limits::MAX_WAIT_SECONDS))]
+    pub wait_seconds: Option<u32>,
 }
 
 /// An environment of a repository.
@@ -64,6 +73,12 @@ pub struct EnvironmentView {
     /// True if the token that started a run cannot approve its jobs.
     #[serde(default)]
     pub prevent_self_review: bool,
+    /// Patterns of the refs whose runs may use it; empty for all.
+    #[serde(default)]
+    pub refs: Vec<String>,
+    /// Seconds that its jobs wait before they start.
+    #[serde(default)]
+    pub wait_seconds: u32,
     /// Time when the environment was registered or last changed.
     pub changed_at: u64,
 }
@@ -75,7 +90,18 @@ impl EnvironmentView {
             name: environment.name.to_string(),
             approval: environment.approval,
             prevent_self_review: *environment.prevent_self_review,
+            refs: environment.refs.to_vec(),
+            wait_seconds: *environment.wait_seconds,
             changed_at: environment.changed_at.0,
+        }
+    }
+
+    #[must_use]
+    pub fn approval_in_words(&self) -> &'static str {
+        match (self.approval, self.prevent_self_review) {
+            (true, true) => "by somebody else",
+            (true, false) => "needed",
+            (false, _) => "-",
         }
     }
 }

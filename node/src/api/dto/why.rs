@@ -120,6 +120,7 @@ fn code_of(hold: Hold) -> &'static str {
         Hold::Paused => "paused",
         Hold::Approval => "approval",
         Hold::Review => "review",
+        Hold::WaitTimer => "wait_timer",
         Hold::Backoff => "backoff",
         Hold::Parallel => "max_parallel",
         Hold::RunGroup | Hold::JobGroup => "concurrency",

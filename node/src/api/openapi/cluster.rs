@@ -46,6 +46,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         Access::Token(Right::Read, |api, _, _| Box::pin(async move { nodes::cluster(api) })),
     )
     .named(CLUSTER, "getCluster", "Get the cluster as this node sees it: leader, term, log and members")
+    .about_health()
     .answers(&[Success {
         status: 200,
         about: "The cluster.",
@@ -54,6 +55,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     }]),
     Operation::get("/v1/health", Access::Token(Right::Read, |api, _, _| Box::pin(nodes::health(api))))
         .named(CLUSTER, "getHealth", "Check whether the cluster is well")
+    .about_health()
         .details("The answering node asks all others. That needs no leader, and takes a few seconds at most.")
         .answers(&[Success {
             status: 200,
@@ -66,6 +68,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         Access::Token(Right::Read, |api, _, _| Box::pin(async move { members::list(api).await })),
     )
     .named(CLUSTER, "listMembers", "List the members of the cluster")
+    .about_health()
     .details(
         "The leader reports the members. Without a leader, the answering node reports those it knows; \
              then there is no leader in the list, and it does not say how far members are behind.",
@@ -139,6 +142,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         Access::Token(Right::Read, |api, _, _| Box::pin(async move { nodes::list(api) })),
     )
     .named(CLUSTER, "listNodes", "List the nodes")
+    .about_health()
     .answers(&[Success {
         status: 200,
         about: "All nodes; `next` is null.",
@@ -191,6 +195,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         Access::Token(Right::Read, |api, _, _| Box::pin(async move { nodes::actors(api) })),
     )
     .named(CLUSTER, "listActors", "List the actors of the answering node")
+    .about_health()
     .answers(&[Success {
         status: 200,
         about: "All actors and supervised tasks, then the runners of attempts; `next` is null.",
@@ -202,6 +207,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         Access::Token(Right::Read, |api, _, request| Box::pin(async move { nodes::get(api, request) })),
     )
     .named(CLUSTER, "getNode", "Get a node")
+    .about_health()
     .answers(&[Success {
         status: 200,
         about: "The node.",

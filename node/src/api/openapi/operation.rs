@@ -111,6 +111,8 @@ pub(in crate::api) struct Operation {
     pub(super) answers: &'static [Success],
     /// Errors in addition to those that [`Self::errors`] derives.
     pub(super) fails: &'static [Code],
+    /// A node answers it however long it has had no leader.
+    pub(in crate::api) is_about_health: bool,
 }
 
 impl Operation {
@@ -128,6 +130,7 @@ impl Operation {
             body: &[],
             answers: &[],
             fails: &[],
+            is_about_health: false,
         }
     }
 
@@ -149,6 +152,11 @@ impl Operation {
 
     pub(super) const fn named(mut self, tag: &'static str, id: &'static str, summary: &'static str) -> Self {
         (self.tag, self.id, self.summary) = (tag, id, summary);
+        self
+    }
+
+    pub(super) const fn about_health(mut self) -> Self {
+        self.is_about_health = true;
         self
     }
 
@@ -196,6 +204,10 @@ impl Operation {
         }
         if let Access::Token(right, _) = self.access {
             codes.push(Code::Unauthorized);
+            if self.method == Method::GET && !self.is_about_health && !self.fails.contains(&Code::Unavailable)
+            {
+                codes.push(Code::Unavailable);
+            }
             // Every token has at least the right `read`.
             if right > Right::Read {
                 codes.push(Code::Forbidden);

@@ -208,8 +208,19 @@ async fn run_workflow(
             table::say("the run includes uncommitted changes");
         }
         let port = Port::open(dir).await?;
-        let repo = &checkout.name;
-        register(machine, repo, &port, secrets, &args.var, args.docker).await?;
+        // Here the user has chosen the payload, so it may say which repository this is.
+        let payload = workflow::contexts::payload(&event);
+        let told = |path: &[&str]| workflow::contexts::of(&payload, &[&["repository"], path].concat());
+        let name = Some(told(&["full_name"])).filter(|name| name.contains('/'));
+        let repo = &name.and_then(|name| name.parse().ok()).unwrap_or_else(|| checkout.name.clone());
+        let body = PutRepo {
+            clone_url: port.url.clone(),
+            docker: Some(args.docker),
+            forge_id: told(&["id"]).parse().ok(),
+            forge_owner_id: told(&["owner", "id"]).parse().ok(),
+            ..PutRepo::default()
+        };
+        register(machine, repo, body, secrets, &args.var).await?;
         let delivery = deliver(machine, repo, event, &checkout.workflow).await?;
         Ok::<_, Failure>((expanded(machine, delivery).await?, port))
     };
@@ -228,25 +239,23 @@ async fn run_workflow(
 async fn register(
     machine: &Access,
     repo: &RepoName,
-    port: &Port,
+    body: PutRepo,
     secrets: Vec<(String, String)>,
     variables: &[(String, String)],
-    docker: bool,
 ) -> Result<(), Failure> {
     let client = &machine.client;
     let body = PutRepo {
-        clone_url: port.url.clone(),
         webhook_secret: Some(format!("{:032x}", rand::random::<u128>())),
         approve_forks: Some(false),
-        docker: Some(docker),
         // The working tree is what is built.
         builds_merge: Some(false),
-        ..PutRepo::default()
+        ..body
     };
     let _answer: Value = client.call(Method::PUT, &at(repo), &body).await?;
     for (name, value) in secrets {
         let path = format!("{}/secrets/{}", at(repo), escaped(&name));
-        let _answer: Value = client.call(Method::PUT, &path, &PutSecret { value }).await?;
+        let _answer: Value =
+            client.call(Method::PUT, &path, &PutSecret { value: Some(value), limits: None }).await?;
     }
     for (name, value) in variables {
         let path = format!("{}/variables/{}", at(repo), escaped(name));

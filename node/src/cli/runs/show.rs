@@ -82,6 +82,7 @@ fn describe(run: &RunView, addr: &str) -> Result<(), Failure> {
             },
         ),
         ("event", joined(&[("", &run.event), (" of ", &run.git_ref), (" by ", &run.sender)])),
+        ("trust", run.trust.as_deref().unwrap_or_default().replace('_', " ")),
         ("commit", joined(&[("", &commit), (" ", &run.title)])),
         ("delivery", run.delivery.clone().unwrap_or_default()),
         ("rerun of", rerun(run)),

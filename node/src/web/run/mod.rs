@@ -120,6 +120,7 @@ impl RunPage<'_> {
                 @if let Some(source) = &self.source { (fact("Commit", html! { a href=(source.commit) { (commit) } })) }
                 @else if !run.event.commit.is_empty() { (fact("Commit", commit)) }
                 @if let Some(merge) = &*run.event.merge { (fact("Built merge", html! { code { (short_commit(&merge.commit)) } })) }
+                @if run.repo.is_some() { (fact("Trust level", run.event.trust().to_string())) }
                 (fact("Started", visit.time(run.created_at.0)))
                 (fact("Duration", visit.elapsed(run.created_at, run.finished_at)))
                 @if let Some(by) = &self.view.approved_by { (fact("Approved by", person(state, by))) }

@@ -1,0 +1,150 @@
+//! Each cell of the table in docs/security.md, with real containers: a run of every level tries every resource.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use domain::{Resource, TrustLevel};
+use fixtures::AppServer;
+use node::config::{Devices, Executor};
+use serde_json::json;
+
+use crate::docker_engines::CAPABILITIES;
+use crate::trust_support::{FILE, Team, comment};
+
+/// Steps that print `has RESOURCE` if they get it. They go on after a failure. A new resource needs some here.
+fn probe(resource: Resource) -> String {
+    let run = |test: &str| format!("{{run: '{test} && echo has {resource:?} || true'}}");
+    let after = |uses: &str, with: &str, test: &str| {
+        format!("{{uses: {uses}, with: {{{with}}}, continue-on-error: true}}, {}", run(test))
+    };
+    match resource {
+        Resource::Secrets => run("test -n \"${{ secrets.KEY }}\""),
+        Resource::Submodules => {
+            after("actions/checkout@v4", "submodules: true, path: all", "test -f all/lib/NOTE")
+        }
+        Resource::GitObjects => run("test -d /troupe-objects"),
+        Resource::OtherArtifacts => after(
+            "actions/download-artifact@v4",
+            "name: a, run-id: '${{ vars.FIRST }}', github-token: x",
+            "test -f a",
+        ),
+        Resource::CacheWrites => {
+            let with = "path: README, key: 'k${{ github.run_id }}'";
+            let restored = after("actions/cache/restore@v4", with, "test -f README");
+            format!("{{uses: actions/cache/save@v4, with: {{{with}}}}}, {{run: rm README}}, {restored}")
+        }
+        Resource::NamedVolumes => format!(
+            "{}, {{run: 'ls /data; touch /data/$GITHUB_REF_NAME || true'}}",
+            run("test -f /data/$GITHUB_REF_NAME")
+        ),
+        Resource::InstalledTools => format!("{{uses: ./act}}, {}", run("test -f $RUNNER_TOOL_CACHE/tool")),
+        Resource::Engine => run("test -S /var/run/docker.sock"),
+        Resource::Devices => run("test -c /dev/full"),
+        Resource::SharedActions => format!("{{uses: team/lib@v1}}, {}", run("true")),
+        // Only the forge sees what the token may do.
+        Resource::WritingToken => run("false"),
+    }
+}
+
+fn workflow(resources: &[Resource], keys: &str) -> String {
+    let steps = Vec::from_iter(resources.iter().map(|resource| probe(*resource))).join(", ");
+    let job = format!("runs-on: linux, {keys}, steps: [{{uses: actions/checkout@v4}}, {steps}]");
+    format!(
+        "on: [push, pull_request, issue_comment]\npermissions: {{contents: write}}\njobs: {{a: {{{job}}}}}"
+    )
+}
+
+/// Leaves something for later runs.
+const FIRST: &str = "on: push
+jobs:
+  a:
+    runs-on: linux
+    container: { image: 'troupe/busybox:local', volumes: ['data:/data'] }
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./act
+      - run: mkdir -p $RUNNER_TOOL_CACHE; touch a /data/$GITHUB_REF_NAME $RUNNER_TOOL_CACHE/tool
+      - { uses: actions/upload-artifact@v4, with: { name: a, path: a } }
+";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_level_gets_the_resources_of_its_column() {
+    let dir = tempfile::tempdir().unwrap();
+    let (key, program) = (dir.path().join("app.pem"), dir.path().join("node24/bin/node"));
+    let args = ["-q", "-t", "rsa", "-b", "2048", "-m", "PEM", "-N", "", "-f"];
+    assert!(Command::new("ssh-keygen").args(args).arg(&key).status().unwrap().success());
+    std::fs::create_dir_all(program.parent().unwrap()).unwrap();
+    std::fs::write(&program, "#!/bin/sh\n").unwrap();
+    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let github = AppServer::start("app", "demo", json!({ "contents": "write", "metadata": "read" })).unwrap();
+    let team = Team::start(FIRST, |config| {
+        (config.node.slots, config.runner.executor) = (1, Executor::Docker);
+        config.runner.default_image = "troupe/busybox:local".to_owned();
+        config.runner.engine_image = "troupe/engine:local".to_owned();
+        config.runner.engine_capabilities = serde_json::from_str(CAPABILITIES).unwrap();
+        config.actions.node_directory = dir.path().to_owned();
+        (config.github_app.id, config.github_app.key_file) = ("app".to_owned(), key);
+        config.github_app.api_url = github.api_url();
+        config
+            .node
+            .devices
+            .insert("full".to_owned(), Devices { paths: vec!["/dev/full".to_owned()], ..Devices::default() });
+    })
+    .await;
+    team.git.commit("act/action.yml", "runs: {using: node24, main: main.js}").unwrap();
+    team.add_library();
+    team.commit_at("refs/heads/side", "");
+    team.push("refs/heads/side").await.is("branch", "succeeded");
+    let first = team.push("refs/heads/main").await.is("protected_ref", "succeeded").run["id"].clone();
+    team.node.put("/v1/repos/team/demo/variables/FIRST", json!({ "value": first })).await;
+    team.set("secret set team/demo KEY").await;
+    team.register("team/lib", json!({ "shares_actions": true })).await;
+    let statuses = json!({ "forge": "github", "api_url": github.api_url(), "token": "t" });
+    team.register("team/demo", json!({ "docker": true, "submodules": ["team/lib"], "statuses": statuses }))
+        .await;
+
+    // Without these two, a job does not start at all.
+    let apart = [Resource::Devices, Resource::SharedActions];
+    let others = Vec::from_iter(Resource::ALL.iter().copied().filter(|resource| !apart.contains(resource)));
+    let container = "container: {image: 'troupe/busybox:local', volumes: ['data:/data']}";
+    team.git.commit(FILE, &workflow(&others, container)).unwrap();
+    let with_device = "x-troupe: {resources: {devices: {full: 1}}}";
+    team.git.commit(".github/workflows/device.yml", &workflow(&apart[..1], with_device)).unwrap();
+    team.git.commit(".github/workflows/action.yml", &workflow(&apart[1..], "name: action")).unwrap();
+    team.commit_at("refs/heads/side", "");
+    team.commit_at("refs/pull/7/head", "of a fork");
+    for level in TrustLevel::ALL {
+        let (event, body) = match level {
+            TrustLevel::Fork => ("pull_request", team.pull_request(7, "eve/demo")),
+            TrustLevel::OutsideEvent => ("issue_comment", comment()),
+            TrustLevel::Branch => ("push", team.push_of("refs/heads/side", "ann")),
+            TrustLevel::ProtectedRef => ("push", team.push_of("refs/heads/main", "ann")),
+        };
+        let (tokens, mut logs) = (github.asked().len(), String::new());
+        for run in team.send(event, &body).await {
+            let ended = team.ended(&run).await;
+            assert_eq!(ended.run["trust"], level.as_str());
+            logs += &format!("{}{}\n", ended.logs.concat(), ended.run["error"]);
+        }
+        if github.asked()[tokens..].iter().any(|asked| asked["permissions"]["contents"] == "write") {
+            logs += "has WritingToken\n";
+        }
+        for resource in Resource::ALL {
+            let has = logs.lines().any(|line| line == format!("has {resource:?}"));
+            assert_eq!(has, level.allows(*resource), "{resource:?} for {level}:\n{logs}");
+        }
+        let has_file = |name: &str| logs.lines().any(|line| line == name);
+        assert_eq!(
+            [has_file("side"), has_file("main")],
+            [level == TrustLevel::Branch, level == TrustLevel::ProtectedRef]
+        );
+    }
+    let node = format!("label=troupe.node={}", team.node.store().state().nodes.iter().next().unwrap().0);
+    team.node.stop().await;
+    for kind in ["network", "volume"] {
+        let listed =
+            Command::new("docker").args([kind, "ls", "-q", "--filter", &node]).output().unwrap().stdout;
+        let names = String::from_utf8(listed).unwrap();
+        Command::new("docker").args([kind, "rm"]).args(names.lines()).output().unwrap();
+    }
+}
