@@ -17,7 +17,7 @@ repeat() { CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo nextest run --workspa
 echo "== alerts, until they fire"
 TROUPE_ALERTS=firing scripts/test.sh -E 'package(chaos) and test(/^health::/)'
 echo "== the chaos tests that scripts/test.sh leaves out"
-repeat 'package(chaos) and test(/^(planted::|losses::output_in_(azure|gcs))/)'
+repeat 'package(chaos) and test(/^(planted::|losses::output_in_|saturation::|chaos::cluster_survives_killed)/)'
 echo "== $kills kills"
 TROUPE_CRASH_KILLS=$kills repeat 'package(crash) and test(/^killed::/)'
 echo "== $((seeds * 10)) histories of the state machine"

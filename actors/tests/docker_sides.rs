@@ -250,7 +250,10 @@ async fn fork_run_gets_no_volumes_of_the_repository() {
     assert_eq!((finished.outcome, log.as_str()), (Outcome::Succeeded, "x\n"), "{}", finished.reason);
     let fork = Event { from_fork: true, ..push(MAIN) };
     let (_, log) = pair.alone(fork, 0, JobSpec { steps: vec![run("touch /data/y; ls /data")], ..job }).await;
-    assert_eq!(log, "volume data is empty and ends with the job: this run's trust level is too low\ny\n");
+    assert_eq!(
+        log,
+        "troupe: volume data is empty and ends with the job: this run's trust level is too low\ny\n"
+    );
 }
 
 #[tokio::test]

@@ -76,7 +76,8 @@ async fn each_level_gets_the_resources_of_its_column() {
     std::fs::create_dir_all(program.parent().unwrap()).unwrap();
     std::fs::write(&program, "#!/bin/sh\n").unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let github = AppServer::start("app", "demo", json!({ "contents": "write", "metadata": "read" })).unwrap();
+    let github =
+        AppServer::start("app", "team/demo", json!({ "contents": "write", "metadata": "read" })).unwrap();
     let team = Team::start(FIRST, |config| {
         (config.node.slots, config.runner.executor) = (1, Executor::Docker);
         config.runner.default_image = "troupe/busybox:local".to_owned();
@@ -113,7 +114,8 @@ async fn each_level_gets_the_resources_of_its_column() {
     team.git.commit(".github/workflows/action.yml", &workflow(&apart[1..], "name: action")).unwrap();
     team.commit_at("refs/heads/side", "");
     team.commit_at("refs/pull/7/head", "of a fork");
-    for level in TrustLevel::ALL {
+    // The push to `main` comes first, so that the cluster knows the workflows of comments.
+    for level in TrustLevel::ALL.into_iter().rev() {
         let (event, body) = match level {
             TrustLevel::Fork => ("pull_request", team.pull_request(7, "eve/demo")),
             TrustLevel::OutsideEvent => ("issue_comment", comment()),

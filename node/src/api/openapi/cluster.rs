@@ -151,6 +151,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     }]),
     Operation::get("/v1/storage", Access::Token(Right::Read, |api, _, _| Box::pin(storage::get(api))))
         .named(CLUSTER, "getStorage", "Count the stored blobs, and those that lack copies")
+        .about_health()
         .answers(&[Success {
             status: 200,
             about: "The counts.",
