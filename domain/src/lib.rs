@@ -101,7 +101,7 @@ pub use stored::{ArtifactEntry, ArtifactKey, Blob, Copies, Digest, Pack, Place, 
 pub use summary::{DispatchInput, WorkflowSummary};
 pub use table::Table;
 pub use trigger::{ANY_WORKFLOW, Follow, Schedule, Triggers};
-pub use trust::{Resource, TrustLevel, TrustSettings, Verified, VolumeScope};
+pub use trust::{Resource, TrustLevel, TrustSettings, Verified, VolumeScope, full_refs};
 
 /// The log index at which a command is applied.
 pub type LogIndex = u64;

@@ -17,10 +17,15 @@ pub(crate) fn check_patterns(patterns: &[String]) -> Result<(), String> {
     let is_wrong = |pattern: &&String| {
         let start = pattern.strip_suffix('*').unwrap_or(pattern);
         let is_odd = |c: char| c.is_whitespace() || c.is_control() || "*?,:!".contains(c);
-        !(1..=MAX_BYTES).contains(&pattern.len()) || start.contains(is_odd)
+        !(1..=MAX_BYTES).contains(&pattern.len())
+            || start.contains(is_odd)
+            || pattern.ends_with('/')
+            || pattern.ends_with(".git")
     };
     match patterns.iter().find(is_wrong) {
-        Some(wrong) => Err(format!("expected one name such as acme/web or acme/*, found {wrong:.80?}")),
+        Some(wrong) => {
+            Err(format!("expected one name in each entry, such as acme/web or acme/*, found {wrong:.80?}"))
+        }
         None => Ok(()),
     }
 }

@@ -206,10 +206,35 @@ impl Event {
     }
 }
 
+/// How the refs of runs begin. The first two can be protected.
+const NAMESPACES: [&str; 5] =
+    ["refs/heads/", "refs/tags/", "refs/pull/", "refs/merge-requests/", "refs/pull-requests/"];
+
+fn is_branch_or_tag(git_ref: &str) -> bool {
+    NAMESPACES[..2].iter().any(|start| git_ref.starts_with(start))
+}
+
+/// A list of patterns with their full refs, so that nobody takes `v*` for tags.
+#[must_use]
+pub fn full_refs(patterns: &[String]) -> String {
+    let full = |pattern: &String| {
+        let (not, name) = pattern.strip_prefix('!').map_or(("", pattern.as_str()), |name| ("!", name));
+        format!("{not}{}{name}", if name.starts_with("refs/") { "" } else { "refs/heads/" })
+    };
+    Vec::from_iter(patterns.iter().map(full)).join(", ")
+}
+
 /// Says what is wrong with a list of branch names, full refs and patterns that gives a right.
 pub(crate) fn check_refs(patterns: &[String]) -> Result<(), String> {
     limits::check_list(patterns)?;
-    patterns.iter().try_for_each(|pattern| branches::check(pattern))?;
+    for pattern in patterns {
+        branches::check(pattern)?;
+        let name = pattern.trim_start_matches('!');
+        let is_known = !name.starts_with("refs/") || NAMESPACES.iter().any(|known| name.starts_with(known));
+        if !is_known || name.ends_with('/') {
+            return Err(format!("{pattern:?} matches no ref; write main, release/* or refs/tags/v*"));
+        }
+    }
     match patterns.first().filter(|first| first.starts_with('!')) {
         Some(first) => Err(format!("{first:?} excludes refs; put a pattern before it that includes some")),
         None => Ok(()),
@@ -237,6 +262,11 @@ impl TrustSettings {
     pub(crate) fn check(&self) -> Result<(), (&'static str, String)> {
         let names = |list: &Option<Vec<String>>| names::check_patterns(list.as_deref().unwrap_or_default());
         check_refs(&self.protected_refs).map_err(|why| ("protected_refs", why))?;
+        if let Some(wrong) =
+            self.protected_refs.iter().find(|one| one.starts_with("refs/") && !is_branch_or_tag(one))
+        {
+            return Err(("protected_refs", format!("expected branches or tags, found {wrong:?}")));
+        }
         names(&self.submodules).map_err(|why| ("submodules", why))?;
         names(&self.action_users).map_err(|why| ("shares_actions_with", why))
     }
@@ -256,8 +286,7 @@ impl Repo {
     #[must_use]
     pub fn protects(&self, git_ref: &str, default_ref: &str) -> bool {
         let listed = &self.trust.protected_refs;
-        let is_branch_or_tag = git_ref.starts_with("refs/heads/") || git_ref.starts_with("refs/tags/");
-        is_branch_or_tag
+        is_branch_or_tag(git_ref)
             && (git_ref == default_ref || !listed.is_empty() && branches::include(listed, git_ref))
     }
 

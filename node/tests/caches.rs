@@ -111,7 +111,7 @@ async fn the_command_line_lists_and_removes_caches() {
     let listed = troupe(&["cache", "list", "team/app", "--scope", MAIN, "--key", "a"]).await;
     let lines: Vec<_> =
         listed.text().lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-    assert_eq!(lines[0], "SCOPE KEY BYTES NODE AGE USED", "{}", listed.stderr);
+    assert_eq!(lines[0], "SCOPE KEY BYTES NODE AGE USED TRUST", "{}", listed.stderr);
     assert!(lines[1].starts_with("refs/heads/main a-1 1234 alone "), "{lines:?}");
     assert_eq!(lines.len(), 3, "{lines:?}");
     let json = troupe(&["cache", "list", "team/app", "--limit", "2", "--json"]).await;

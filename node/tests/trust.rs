@@ -47,7 +47,8 @@ async fn caches_of_comments_and_of_unprotected_times_never_reach_a_protected_ref
     team.commit_at(SIDE, "");
     team.push(SIDE).await.is("branch", "succeeded").says(0, "<push main> at <refs/heads/side>, false");
     team.push(SIDE).await.says(0, "<push side>");
-    team.set("repo add team/demo URL --protected-ref s*").await;
+    assert!(team.set("repo add team/demo URL --protected-ref s*").await.contains("branch, refs/heads/s*"));
+    assert!(team.set("repo show team/demo").await.contains("branch, refs/heads/s*"));
     team.push(SIDE).await.is("protected_ref", "succeeded").says(0, "<push main>");
 
     team.git.commit(FILE, &CACHES.replace("MODE\n", "cache-mode: write\n")).unwrap();
@@ -184,12 +185,16 @@ jobs:
     let team = team(workflow).await;
     team.set("environment set team/demo live --approval").await;
     let said = team.set("environment set team/demo live --ref main --wait 1s").await;
-    assert!(said.contains("wait for approval, and wait for 1s; they can come from main"), "{said}");
+    assert!(
+        said.contains("wait for approval, and wait for 1s; they can come from refs/heads/main"),
+        "{said}"
+    );
     team.set("environment set team/demo live --no-approval").await;
-    team.set("secret set team/demo KEY --ref main --event push").await;
+    team.set("secret set team/demo KEY --ref main").await;
+    team.set("secret limit team/demo KEY --event push").await;
     team.set("secret set team/demo KEY").await;
     team.set("secret set team/demo FILE --environment live --workflow other.yml").await;
-    assert_eq!(team.set("secret list team/demo").await, "KEY  (only refs main; events push)\n");
+    assert_eq!(team.set("secret list team/demo").await, "KEY  (only refs/heads/main; events push)\n");
     team.set("secret set team/demo FILE").await;
     team.push(MAIN).await.says(0, "<***> <***>").says(1, "secret FILE is left out").says(1, "<***> <>");
     team.set("secret remove team/demo FILE").await;
@@ -205,6 +210,10 @@ jobs:
     for (words, why) in [
         ("secret limit team/demo KEY --event pushes", "expected one event"),
         ("secret limit team/demo KEY --ref main,dev", "expected one name"),
+        ("secret limit team/demo KEY --ref refs/tag/v1", "matches no ref"),
+        ("repo add team/demo URL --protected-ref refs/pull/**", "expected branches or tags"),
+        ("repo add team/demo URL --share-with team/", "expected one name"),
+        ("repo add team/new URL --renamed", "there is no repository"),
         ("secret limit team/demo NONE --ref main", "NONE"),
         ("environment set team/demo live --wait 31d", "30 days"),
         ("repo add team/demo URL --submodule https://other.example/a/b", "another server"),

@@ -1,7 +1,7 @@
 //! Fails the jobs whose environment does not list their ref, and holds jobs for its wait timer.
 
 use super::{Applying, clipped};
-use crate::{ClusterState, Effect, Job, JobId, JobState, Outcome, RepoId, Run};
+use crate::{ClusterState, Effect, Job, JobId, JobState, Outcome, RepoId, Run, full_refs};
 
 impl ClusterState {
     fn wait_millis(&self, job: &Job, run: &Run) -> u64 {
@@ -20,7 +20,7 @@ impl Applying<'_> {
             return false;
         }
         let user = Some(run.event.built().0).filter(|name| !name.is_empty()).unwrap_or("a run without a ref");
-        let (name, refs) = (&environment.name, environment.refs.join(", "));
+        let (name, refs) = (&environment.name, full_refs(&environment.refs));
         let reason = format!("{user} may not use the environment {name:?}, which lists only {refs}");
         self.state.reasons.insert(id, clipped(&reason));
         self.move_job(id, JobState::Finished(Outcome::Failed));

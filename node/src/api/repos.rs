@@ -53,6 +53,12 @@ pub(super) async fn put(api: &Api, caller: &Caller, request: &mut Request) -> An
     api.store.linearizable().await?;
     await_first_release(api).await;
     let (old_id, before) = api.store.state().find_repo(&name).map(|(id, repo)| (id, repo.clone())).unzip();
+    if wanted.renamed && before.is_none() {
+        return Err(Problem::invalid(
+            "renamed",
+            format!("there is no repository {name}; give its present name in Troupe"),
+        ));
+    }
     let renamed = wanted.renamed.into();
     let had = secret_names(api, &name);
     let labels = match (&wanted.labels, &before) {

@@ -53,7 +53,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::List { which, limit } => {
             let list = pages::fetch(client, &which.path(), &which.filters(), limit).await?;
-            let columns = ["scope", "key", "bytes", "node", "age", "used"];
+            let columns = ["scope", "key", "bytes", "node", "age", "used", "trust"];
             Show { noun: "caches", columns: &columns, row: &row }.list(client, list, json)?;
         }
         Command::Remove { which } => {
@@ -75,5 +75,6 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 fn row(cache: CacheView) -> Vec<String> {
     let away = if cache.available { "" } else { " (lost)" };
     let (age, used) = (table::age(Some(cache.created_at)), table::age(Some(cache.used_at)));
-    vec![cache.scope, cache.key, cache.size.to_string(), format!("{}{away}", cache.node_name), age, used]
+    let (node, trust) = (format!("{}{away}", cache.node_name), table::or_dash(cache.trust.as_deref()));
+    vec![cache.scope, cache.key, cache.size.to_string(), node, age, used, trust]
 }

@@ -77,7 +77,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
             let Page { items, .. }: Page<EnvironmentView> = client.take(answer)?;
             let row = |one: EnvironmentView| {
-                let refs = if one.refs.is_empty() { "any".to_owned() } else { one.refs.join(",") };
+                let refs = if one.refs.is_empty() { "any".to_owned() } else { domain::full_refs(&one.refs) };
                 vec![
                     one.name.clone(),
                     one.approval_in_words().to_owned(),
@@ -107,7 +107,8 @@ fn rules(environment: &EnvironmentView) -> String {
         (false, _) => "need no approval",
     };
     let timer = wait(environment).map(|time| format!(", and wait for {time}")).unwrap_or_default();
-    let refs = if environment.refs.is_empty() { "any ref".to_owned() } else { environment.refs.join(", ") };
+    let refs =
+        if environment.refs.is_empty() { "any ref".to_owned() } else { domain::full_refs(&environment.refs) };
     format!("{approval}{timer}; they can come from {refs}")
 }
 

@@ -2,13 +2,14 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
-use domain::RepoName;
+use domain::{RepoName, is_same_source};
 use serde_json::Value;
+use sources::CloneUrl;
 
 use super::client::escaped;
 use super::repos::at;
 use super::{Client, Failure, storage, table};
-use crate::api::dto::{EnvironmentView, SecretNames};
+use crate::api::dto::{EnvironmentView, RepoView, SecretNames};
 use crate::api::page::Page;
 
 /// What is removed with a repository: the API's path for it, the field of the list, and its singular and
@@ -43,6 +44,26 @@ pub(super) async fn is_wanted(client: &Client, name: &RepoName) -> Result<bool, 
     let with = if goes.is_empty() { String::new() } else { format!(" with {}", goes.join(", ")) };
     table::say(&format!(
         "this removes {name}{with}; its runs stay, and its webhooks are refused from then on"
+    ));
+    confirm()
+}
+
+/// Asks on a terminal before a clone URL of another source replaces a repository.
+pub(super) async fn is_url_wanted(client: &Client, name: &RepoName, url: &str) -> Result<bool, Failure> {
+    if !can_ask() {
+        return Ok(true);
+    }
+    // The request that follows reports what is wrong with a URL or with the cluster.
+    let (Ok(url), Ok(known)) = (CloneUrl::parse(url), client.get::<RepoView>(&at(name)).await) else {
+        return Ok(true);
+    };
+    if is_same_source(&known.clone_url, &url.redacted()) {
+        return Ok(true);
+    }
+    table::say(&format!(
+        "the new URL leads to another repository, so this removes {name} of {} with its secrets, variables and \
+         caches; if it was only renamed or moved, add --renamed",
+        known.clone_url
     ));
     confirm()
 }

@@ -18,6 +18,11 @@ use crate::api::dto::{PutRepo, PutStatuses, RepoPut, RepoView};
 pub enum Command {
     /// Add a repository or change it; secrets that are omitted stay as they are.
     Add(Box<Add>),
+    /// Show a repository's settings.
+    Show {
+        /// Name of the repository.
+        name: RepoName,
+    },
     /// List repositories by name.
     List {
         #[command(flatten)]
@@ -167,6 +172,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Add(add) => {
             let name = add.name.clone();
             let body = add.body()?;
+            if !body.renamed && !json && !removing::is_url_wanted(client, &name, &body.clone_url).await? {
+                return Ok(REFUSED);
+            }
             let answer = client.call(Method::PUT, &at(&name), &body).await?;
             let done = if answer["existed"] == true { "changed" } else { "added" };
             let hooks = format!("send its webhooks to /v1/hooks/{name} on any node");
@@ -178,12 +186,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                      caches, runs and rights; --renamed would have kept them",
                 );
             }
-            if body.shares_actions == Some(true) && body.shares_actions_with.is_none() {
-                let repo: RepoView = client.get(&at(&name)).await?;
-                let users =
-                    repo.shares_actions_with.map_or("all repositories".to_owned(), |all| all.join(", "));
-                let users = if users.is_empty() { "no other repository" } else { &users };
-                table::say(&format!("its actions are shared with {users}; change that with --share-with"));
+            let lists = [&body.protected_refs, &body.submodules, &body.shares_actions_with];
+            if !json && (body.shares_actions == Some(true) || lists.iter().any(|list| list.is_some())) {
+                table::fields(&rights(&client.get(&at(&name)).await?))?;
             }
             if !dropped_secrets.is_empty() {
                 table::say(&format!(
@@ -192,6 +197,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 ));
             }
         }
+        Command::Show { name } if json => table::pretty(&client.get::<serde_json::Value>(&at(&name)).await?)?,
+        Command::Show { name } => show(&client.get(&at(&name)).await?)?,
         Command::List { limit } => {
             let list = pages::fetch(client, "/v1/repos", &[], limit).await?;
             let columns = ["name", "clone_url", "cloned_with", "statuses", "labels", "age"];
@@ -212,6 +219,53 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
     }
     Ok(0)
+}
+
+fn show(repo: &RepoView) -> Result<(), Failure> {
+    let number = |id: Option<u64>| id.map(|id| id.to_string()).unwrap_or_default();
+    let mut fields = vec![
+        ("name", repo.name.clone()),
+        ("clone url", repo.clone_url.clone()),
+        ("cloned with", repo.cloned_with.clone()),
+        ("forge id", number(repo.forge_id)),
+        ("forge owner id", number(repo.forge_owner_id)),
+        (
+            "statuses",
+            repo.statuses.as_ref().map_or("none".to_owned(), |to| format!("{} at {}", to.forge, to.api_url)),
+        ),
+        ("labels", repo.labels.join(", ")),
+    ];
+    let switches = [
+        ("approve forks", repo.approve_forks),
+        ("build merge", repo.builds_merge),
+        ("job statuses", repo.job_statuses),
+        ("share status names", repo.shares_status_names),
+        ("public badges", repo.public_badges),
+        ("docker", repo.docker),
+        ("separate volumes", repo.separate_volumes),
+    ];
+    fields.extend(switches.map(|(name, value)| (name, value.to_string())));
+    fields.extend(rights(repo));
+    table::fields(&fields)
+}
+
+/// The lists that give rights.
+fn rights(repo: &RepoView) -> [(&'static str, String); 3] {
+    let list = |list: Option<&[String]>| match list {
+        None => "all".to_owned(),
+        Some([]) => "none".to_owned(),
+        Some(names) => names.join(", "),
+    };
+    let others = Some(domain::full_refs(&repo.protected_refs)).filter(|refs| !refs.is_empty());
+    let users = if repo.shares_actions { repo.shares_actions_with.as_deref() } else { Some(&[][..]) };
+    [
+        (
+            "protected refs",
+            format!("the default branch{}", others.map(|refs| format!(", {refs}")).unwrap_or_default()),
+        ),
+        ("private submodules", list(repo.submodules.as_deref())),
+        ("actions shared with", list(users)),
+    ]
 }
 
 /// Returns the API path of a repository. Its name is one escaped segment, so that no part of it can be taken

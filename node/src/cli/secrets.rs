@@ -30,7 +30,7 @@ pub enum Command {
         #[command(flatten)]
         limits: Limits,
     },
-    /// Replace the limits of a secret, and keep its value.
+    /// Limit a secret to some runs, and keep its value; each option replaces its own list.
     #[command(group = clap::ArgGroup::new("limit").required(true).multiple(true).args(["refs", "event", "workflow", "unlimited"]))]
     Limit {
         /// Name of the repository.
@@ -71,19 +71,32 @@ pub struct Limits {
     /// Give it only to runs of this workflow file; can be repeated.
     #[arg(long, value_name = "FILE")]
     workflow: Vec<String>,
-    /// Remove its limits.
-    #[arg(long, conflicts_with_all = ["refs", "event", "workflow"])]
+    /// Remove the limits that no other option names.
+    #[arg(long)]
     unlimited: bool,
 }
 
 impl Limits {
-    /// None if they stay as they are.
-    fn wanted(self) -> Option<SecretLimitsView> {
-        if self.refs.is_empty() && !self.workflow.is_empty() {
+    /// None if they stay as they are. A list that is left out stays too: nobody who adds a limit means to lift another.
+    async fn wanted(
+        self,
+        client: &Client,
+        repo: &RepoName,
+        name: &str,
+        of: &Of,
+    ) -> Result<Option<SecretLimitsView>, Failure> {
+        if !self.unlimited && self.refs.is_empty() && self.event.is_empty() && self.workflow.is_empty() {
+            return Ok(None);
+        }
+        let mut all: SecretNames = client.get(&format!("{}/secrets{}", at(repo), of.query())).await?;
+        let known = all.limits.remove(name).filter(|_| !self.unlimited).unwrap_or_default();
+        let or = |new: Vec<String>, known| if new.is_empty() { known } else { new };
+        let (refs, events) = (or(self.refs, known.refs), or(self.event, known.events));
+        let workflows = or(self.workflow, known.workflows);
+        if refs.is_empty() && !workflows.is_empty() {
             table::say("every branch can have a workflow file of that name; add --ref to keep branches out");
         }
-        let limits = SecretLimitsView { refs: self.refs, events: self.event, workflows: self.workflow };
-        (self.unlimited || limits != SecretLimitsView::default()).then_some(limits)
+        Ok(Some(SecretLimitsView { refs, events, workflows }))
     }
 }
 
@@ -118,7 +131,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 None => value_of(std::io::stdin(), Path::new("-"))?,
             };
             warn_of_short(&name, &value);
-            let body = PutSecret { value: Some(value), limits: limits.wanted() };
+            let body =
+                PutSecret { value: Some(value), limits: limits.wanted(client, &repo, &name, &of).await? };
             let answer = client.call(Method::PUT, &path(&repo, &name, &of), &body).await?;
             let limits = body.limits.map(|limits| format!(" ({limits})")).unwrap_or_default();
             let done = if answer["existed"] == true { "has a new value" } else { "is stored" };
@@ -129,7 +143,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             )?;
         }
         Command::Limit { repo, name, of, limits } => {
-            let limits = limits.wanted().unwrap_or_default();
+            let limits = limits.wanted(client, &repo, &name, &of).await?.unwrap_or_default();
             let done = format!("the secret {name} of {} is changed ({limits})", of.shown(&repo));
             let body = PutSecret { value: None, limits: Some(limits) };
             client.print_result(

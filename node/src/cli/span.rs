@@ -10,7 +10,7 @@ pub fn seconds(text: &str) -> Result<u64, String> {
         "d" => 24 * 3600,
         _ => return Err("expected seconds, or a number with s, m, h or d".to_owned()),
     };
-    let number: u64 = digits.parse().map_err(|error| format!("{error}"))?;
+    let number: u64 = digits.parse().map_err(|_| "expected one whole number and its unit, such as 90m")?;
     number.checked_mul(unit).ok_or_else(|| "too long".to_owned())
 }
 

@@ -83,7 +83,7 @@ impl Pins {
         }
         let mut why = error.to_string();
         if matches!(error, Error::NoSuchCommit { .. }) {
-            why += "; if the repository is private, register it with `--share-actions true` (runs for forks cannot use it)";
+            why += "; if the repository is private, register it and name this one with `--share-with` (runs for forks cannot use it)";
         }
         if let trouble @ (Trouble::Outside(_) | Trouble::Broken(_)) = Trouble::from(error) {
             self.trouble.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(trouble);

@@ -296,9 +296,13 @@ impl SecretLimitsView {
 
 impl std::fmt::Display for SecretLimitsView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let lists = [("refs", &self.refs), ("events", &self.events), ("workflows", &self.workflows)];
+        let lists = [
+            ("", domain::full_refs(&self.refs)),
+            ("events ", self.events.join(", ")),
+            ("workflows ", self.workflows.join(", ")),
+        ];
         let set = lists.iter().filter(|(_, list)| !list.is_empty());
-        let parts = Vec::from_iter(set.map(|(name, list)| format!("{name} {}", list.join(", "))));
+        let parts = Vec::from_iter(set.map(|(name, list)| format!("{name}{list}")));
         if parts.is_empty() { f.write_str("no limits") } else { write!(f, "only {}", parts.join("; ")) }
     }
 }
