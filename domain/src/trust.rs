@@ -196,7 +196,7 @@ impl Event {
         }
     }
 
-    /// Whether the ref that is built matches a list of [`check_refs`]. An empty list matches every event.
+    /// Whether the ref that is built matches one of these patterns. An empty list matches every event.
     #[must_use]
     pub fn is_on(&self, refs: &[String]) -> bool {
         // Before release 0.3, nobody checked the refs of these events.
