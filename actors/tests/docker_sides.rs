@@ -8,6 +8,7 @@ use domain::{Action, Container, Event, JobSpec, Native, Outcome, Service, StepSp
 use crate::support::PATIENCE;
 use crate::support::pair;
 use crate::support::pair::{Kind, Pair, native, push, run, spec};
+use crate::support::peers::until;
 
 const MAIN: &str = "refs/heads/main";
 const IMAGE: &str = "troupe/busybox:local";
@@ -66,12 +67,7 @@ async fn job_context_names_containers_as_the_engine_does() {
     let job = JobSpec { services, ..with_expressions(vec![run(script)]) };
     let mut running = pair.begin(pair.place(pair.submit(push(MAIN), &[job]), 0, 0), false);
     let workspace = pair.nodes[0].logs.attempt_dir(running.given.attempt).join("workspace");
-    let begun = async {
-        while !workspace.join("begun").exists() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, begun).await.expect("it begins");
+    until(|| workspace.join("begun").exists()).await.expect("it begins");
     let label = format!("label=troupe.node={}", pair.nodes[0].id);
     let mut list = std::process::Command::new("docker");
     list.args(["ps", "--filter", &label, "--format", "{{.Networks}} {{.Names}}"]);
@@ -170,12 +166,7 @@ async fn restarted_node_adopts_a_job_with_its_services() {
     let (attempt, fence) = (given.attempt, given.fence);
     let mut running = pair.begin(given, false);
     let workspace = pair.nodes[0].logs.attempt_dir(attempt).join("workspace");
-    let begun = async {
-        while !workspace.join("begun").exists() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, begun).await.expect("it begins");
+    until(|| workspace.join("begun").exists()).await.expect("it begins");
     // Wait until the step is reported. Otherwise blocking work of the old node would continue in this test,
     // which cannot happen after a real crash.
     let known = running.told.wait_for(|told| told.steps.first().is_some_and(|step| step.started_at.0 > 0));
@@ -319,12 +310,7 @@ async fn container_step_ends_when_its_job_is_cancelled() {
     let given = pair.place(pair.submit(push(MAIN), &[with_expressions(steps)]), 0, 0);
     let up = pair.nodes[0].logs.attempt_dir(given.attempt).join("workspace/up");
     let mut running = pair.begin(given, false);
-    let begun = async {
-        while !up.exists() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, begun).await.expect("it begins");
+    until(|| up.exists()).await.expect("it begins");
     running.cancel.cancel();
     let finished = running.end().await;
     assert_eq!(finished.outcome, Outcome::Cancelled, "{}", finished.reason);

@@ -178,12 +178,7 @@ async fn job_that_ends_without_a_leader_keeps_its_files_in_its_report() {
     pair.copy.cut_off.send_replace(true);
     let node = &pair.nodes[0];
     std::fs::write(node.logs.attempt_dir(running.given.attempt).join("workspace/f"), "").unwrap();
-    let packed = async {
-        while node.blobs.old(Duration::ZERO).unwrap().is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(support::PATIENCE, packed).await.unwrap();
+    support::peers::until(|| !node.blobs.old(Duration::ZERO).unwrap().is_empty()).await.unwrap();
     running.kill.cancel();
     let finished = running.end().await;
     assert_eq!((finished.outcome, finished.artifacts.len()), (Outcome::Succeeded, 1), "{}", finished.reason);

@@ -212,6 +212,8 @@ pub struct FirstRun {
     pub number: u64,
     /// The highest `github.run_attempt` of the run that is repeated.
     pub attempts: u32,
+    /// The latest rerun of all jobs among the runs that led to this one, this one included.
+    pub full_rerun: Added<3, Option<RunId>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -123,7 +123,7 @@ fn attempts_count_on_after_a_loss_even_if_nothing_is_reused() {
     for (of, attempts) in [(1, 2), (2, 3)] {
         cluster.finish(job(of, 0), Failed);
         cluster.reply(rerun(of + 1, of, RerunScope::Failed).into());
-        let first = domain::FirstRun { id: RunId(1), number: 1, attempts };
+        let first = domain::FirstRun { id: RunId(1), number: 1, attempts, full_rerun: None.into() };
         assert_eq!(cluster.state.first_runs.get(&RunId(of + 1)), Some(&first));
     }
 }

@@ -214,8 +214,18 @@ impl CloneUrl {
     /// The URL that a submodule of this repository is fetched from, if `text` is one that `.gitmodules` could have.
     #[must_use]
     pub fn submodule(&self, text: &str) -> Option<Self> {
-        let is_relative = text.starts_with("./") || text.starts_with("../");
-        Some(if is_relative { self.relative(text) } else { Self::parse(text).ok() }?.asked_as(self))
+        Some(self.join(text).ok()?.asked_as(self))
+    }
+
+    /// Resolves a URL that may be relative to this one. The error is for people, and has no credentials.
+    pub(super) fn join(&self, text: &str) -> Result<Self, String> {
+        if !text.starts_with("./") && !text.starts_with("../") {
+            return Self::parse(text).map_err(|error| error.to_string());
+        }
+        self.relative(text).ok_or_else(|| {
+            let start: String = text.chars().take(80).collect();
+            format!("{start:?} is not valid relative to {}", self.redacted())
+        })
     }
 
     /// Changes an SSH URL to HTTP if `other` is an HTTP URL of the same server.

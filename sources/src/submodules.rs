@@ -90,15 +90,7 @@ impl Submodule {
         scope: &[String],
     ) -> Result<CloneUrl, String> {
         let refused = |why: String| format!("invalid URL: {why}");
-        let relative = self.url.starts_with("./") || self.url.starts_with("../");
-        let url = if relative {
-            superproject.relative(&self.url).ok_or_else(|| {
-                let long: String = self.url.chars().take(80).collect();
-                refused(format!("{long:?} is not valid relative to {}", superproject.redacted()))
-            })?
-        } else {
-            CloneUrl::parse(&self.url).map_err(|error| refused(error.to_string()))?
-        };
+        let url = superproject.join(&self.url).map_err(refused)?;
         if url.has_password() {
             return Err(refused("it has a password in it; remove the password".to_owned()));
         }

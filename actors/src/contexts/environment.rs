@@ -72,7 +72,7 @@ pub fn facts(facts: Facts<'_>) -> BTreeMap<String, String> {
         }
     }
     // Programs compare it with the ids in the API's answers, so it is never GitHub's number.
-    let run = facts.first.map_or(facts.attempt.job.run, |first| first.id);
+    let run = facts.first.map_or(facts.attempt.job.run, |first| first.full_rerun.unwrap_or(first.id));
     environment.insert("CI_RUN_ID".to_owned(), run.to_string());
     let runner = contexts::runner(&facts);
     let runner = runner.iter().map(|(name, value)| (name.to_ascii_uppercase(), value.as_text().to_string()));
@@ -83,7 +83,7 @@ pub fn facts(facts: Facts<'_>) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use domain::{AttemptId, Event, EventKind, JobId, Run, RunId, RunKind, Timestamp};
+    use domain::{AttemptId, Event, EventKind, FirstRun, JobId, Run, RunId, RunKind, Timestamp};
 
     #[test]
     fn workflow_file_adds_variables_and_cannot_change_the_documented_ones() {
@@ -160,6 +160,11 @@ mod tests {
             assert_eq!(found.get(name).map(String::as_str), Some(wanted), "{name}");
         }
         assert!(found.values().all(|value| !value.contains("rm -rf")));
+        for (full_rerun, wanted) in [(None, RunId(7)), (Some(RunId(8)), RunId(8))] {
+            let first = FirstRun { id: RunId(7), number: 3, attempts: 1, full_rerun: full_rerun.into() };
+            let found = of_job(&spec, Facts { first: Some(&first), ..facts });
+            assert_eq!((&found["CI_RUN_ID"], &*found["CI_RUN_ATTEMPT"]), (&wanted.to_string(), "3"));
+        }
         let without = JobSpec { env: Vec::new(), ..spec };
         assert_eq!(of_job(&without, facts).get("CI").map(String::as_str), Some("true"));
     }

@@ -380,8 +380,10 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     if !is_own {
         event.commit.clone_from(&at);
     }
+    let default_ref = mirrors.default_branch(delivery.repo).await?;
     if state.release >= Release::THIRD {
-        let verified = trust::verify(state, mirrors, repo, &event, source("", "")).await?;
+        let verified =
+            trust::verify(state, mirrors, repo, &event, source("", ""), default_ref.clone()).await?;
         event.verified = Some(Arc::new(verified)).into();
     }
     let (files, room) = match sources.workflows(delivery.repo, &at).await {
@@ -393,7 +395,9 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
         read => read?,
     };
     let triggers = match event.kind {
-        EventKind::Push => triggers(sources, delivery, (&event, &files), (&source, since)).await?,
+        EventKind::Push if event.git_ref == default_ref => {
+            triggers(sources, delivery, (&event, &files), (&source, since)).await?
+        }
         _ => None,
     };
     if matches!(event.kind, EventKind::Push | EventKind::PullRequest)
@@ -415,22 +419,24 @@ async fn read(state: &ClusterState, sources: &Sources, delivery: &Delivery) -> R
     };
     use EventKind::{RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
     if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun) {
-        let default = mirrors.default_branch(delivery.repo).await?;
-        event.payload = payloads::with_repository(&event.payload, &facts, &default).unwrap_or(event.payload);
+        event.payload =
+            payloads::with_repository(&event.payload, &facts, &default_ref).unwrap_or(event.payload);
     }
     let shared = published::shared(state, mirrors, &repo.name, &event);
     let pins = Pins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
     let around = AtCommit::new(mirrors.clone(), pins, (delivery.repo, at), Arc::clone(&files), event.clone());
     let around = Arc::new(around.with_head(head));
     let only_path = Arc::clone(&delivery.only_path);
+    let (settings, searched) = (repo.trust.clone(), Arc::clone(&files));
+    let unknown_ids = tokio::task::spawn_blocking(move || trust::unknown_ids(&settings, &searched)).await;
     let warnings =
-        warning.map(|text| (None, text)).into_iter().chain(trust::unknown_ids(repo, &files)).collect();
+        warning.map(|text| (None, text)).into_iter().chain(unknown_ids.unwrap_or_default()).collect();
     let task = Expand { files, event: event.clone(), only_path, facts, release: state.release };
     let files = Files { task, around, isolation: sources.isolation.clone(), conflict, warnings, _room: room };
     Ok(Read { event, workflows: Workflows::Files(files.into()), triggers })
 }
 
-/// The triggers of the default branch, if this push was to that branch. Reads the branch as it is now,
+/// The triggers of the default branch, after a push to that branch. Reads the branch as it is now,
 /// because pushes are not expanded in order.
 async fn triggers(
     Sources { mirrors, isolation, .. }: &Sources,
@@ -438,11 +444,7 @@ async fn triggers(
     (event, pushed): (&Event, &WorkflowFiles),
     (source, since): (&impl Fn(&str, &str) -> Source, Instant),
 ) -> Result<Option<Triggers>, Trouble> {
-    let default = mirrors.default_branch(delivery.repo).await?;
-    if event.git_ref != default {
-        return Ok(None);
-    }
-    let head = match mirrors.look_up(&source(&default, ""), since).await {
+    let head = match mirrors.look_up(&source(&event.git_ref, ""), since).await {
         // The branch was deleted in the meantime.
         Err(Error::NoSuchCommit { .. }) => return Ok(None),
         found => found?.commit,
@@ -455,5 +457,5 @@ async fn triggers(
             read => read?.into(),
         },
     };
-    Ok(Some(isolation.run(ReadTriggers { files, git_ref: default }, Arc::new(NoFiles)).await?))
+    Ok(Some(isolation.run(ReadTriggers { files, git_ref: event.git_ref.clone() }, Arc::new(NoFiles)).await?))
 }

@@ -41,9 +41,11 @@ impl Later for RerunJobs {
 
 impl Applying<'_> {
     /// Lets a new run continue under the id and number that the jobs of `of` saw.
-    pub(super) fn continue_run(&mut self, id: RunId, of: RunId) {
-        let own =
-            || Some(FirstRun { id: of, number: self.state.runs.get(&of)?.number_of_workflow(), attempts: 0 });
+    pub(super) fn continue_run(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>) {
+        let own = || {
+            let number = self.state.runs.get(&of)?.number_of_workflow();
+            Some(FirstRun { id: of, number, attempts: 0, full_rerun: None.into() })
+        };
         let Some(first) = self.state.first_runs.get(&of).copied().or_else(own) else { return };
         let mut attempts = self.state.last_run_attempt(of);
         if self.is_third() {
@@ -51,7 +53,8 @@ impl Applying<'_> {
             let others = self.state.first_runs.iter().filter(|(_, other)| other.id == first.id);
             attempts = others.map(|(run, _)| self.state.last_run_attempt(*run)).fold(attempts, u32::max);
         }
-        self.state.first_runs.insert(id, FirstRun { attempts, ..first });
+        let full_rerun = if scope.is_none() { Some(id).into() } else { first.full_rerun };
+        self.state.first_runs.insert(id, FirstRun { attempts, full_rerun, ..first });
     }
 
     /// Adds a job to a rerun, with all that it keeps of the job `old`.

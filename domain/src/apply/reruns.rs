@@ -77,7 +77,7 @@ impl Applying<'_> {
         self.state.check_open_limits(repo, kept.iter().filter(|(_, fate)| *fate != Fate::Reused).count())?;
         let (jobs, specs) = self.jobs_again(&kept);
         if scope.is_some() || *old.is_like_github {
-            self.continue_run(id, of);
+            self.continue_run(id, of, scope);
         }
         let run = NewRun {
             id,

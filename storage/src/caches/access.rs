@@ -10,13 +10,13 @@ use domain::{
 /// Why a job may not save caches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SaveDenied {
-    #[error("this job has cache-mode: {}", .0.as_str())]
+    #[error("the job's cache-mode is {}", .0.as_str())]
     Mode(CacheMode),
     #[error("runs of the trust level `{0}` only read caches")]
     Level(TrustLevel),
-    #[error("runs for workflow_run only read caches, unless they have cache-mode: write")]
-    FollowsRun,
-    #[error("runs without a ref only read caches")]
+    #[error("a job started by workflow_run needs `cache-mode: write` to save caches")]
+    WorkflowRun,
+    #[error("a run without a ref cannot save caches")]
     NoRef,
 }
 
@@ -46,7 +46,7 @@ impl CacheAccess {
             // As on GitHub. No higher level restores what it saves.
             Some(_) if level != TrustLevel::Fork && state.release >= Release::THIRD => Ok(()),
             _ if !level.allows(Resource::CacheWrites) => Err(SaveDenied::Level(level)),
-            _ if event.kind == EventKind::WorkflowRun => Err(SaveDenied::FollowsRun),
+            _ if event.kind == EventKind::WorkflowRun => Err(SaveDenied::WorkflowRun),
             _ => Ok(()),
         };
         let most = if save.is_ok() { CacheMode::Write } else { CacheMode::Read };

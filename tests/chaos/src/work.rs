@@ -217,6 +217,12 @@ impl Job {
         at.map_or(text, |at| &text[..at])
     }
 
+    /// Returns the run attempt that the script printed when it began.
+    #[must_use]
+    pub fn run_attempt(text: &str) -> Option<u64> {
+        text.split_once('\n')?.0.strip_prefix("begin ")?.split(' ').nth(2)?.parse().ok()
+    }
+
     /// Returns when the script began and ended according to its output, in seconds since the machine booted.
     #[must_use]
     pub fn times(text: &str) -> (Option<f64>, Option<f64>) {

@@ -91,7 +91,7 @@ async fn find(ctx: &NativeContext, with: &Inputs) -> Result<(NativeDone, bool), 
     let access = access(ctx)?;
     if !access.mode().restores() {
         ctx.lines
-            .say(&format!("Cache not restored: this job has cache-mode: {}", access.mode().as_str()))
+            .say(&format!("Cache not restored: the job's cache-mode is {}", access.mode().as_str()))
             .await;
     }
     let state = ctx.parts.replica.state();

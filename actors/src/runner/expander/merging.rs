@@ -10,6 +10,7 @@ use workflow::contexts;
 use workflow::expression::Value;
 
 use super::ending::is_closed;
+use super::payloads::commit_at;
 
 /// Where forges name the commit that a merge has put on the base. A squash may have no other.
 const MERGE_COMMITS: [&[&str]; 5] = [
@@ -26,8 +27,7 @@ fn is_merged(payload: &Value) -> bool {
 
 /// Empty if the forge names none.
 fn merge_commit(payload: &Value) -> String {
-    let mut named = MERGE_COMMITS.iter().map(|path| contexts::of(payload, path));
-    named.find(|id| id.len() >= 12 && id.bytes().all(|b| b.is_ascii_hexdigit())).unwrap_or_default()
+    commit_at(payload, &MERGE_COMMITS).unwrap_or_default()
 }
 
 /// The commit with which a pull request was merged into its base. None if it was not merged.

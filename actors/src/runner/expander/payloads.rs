@@ -33,6 +33,12 @@ pub(super) fn with_repository(payload: &str, facts: &Facts, default_ref: &str) -
     Some(Value::Object(payload).to_string()).filter(|text| is_new && text.len() <= MAX_PAYLOAD_BYTES)
 }
 
+/// The first of these fields that holds a commit id. Bitbucket shortens ids to 12 digits.
+pub(super) fn commit_at(payload: &workflow::expression::Value, paths: &[&[&str]]) -> Option<String> {
+    let mut values = paths.iter().map(|path| workflow::contexts::of(payload, path));
+    values.find(|id| (12..=64).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_hexdigit()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,10 +2,12 @@
 //!
 //! Must not depend on how workflow files are parsed.
 
-use domain::{ClusterState, Event, EventKind, Repo, TrustLevel, Verified};
+use domain::{ClusterState, Event, EventKind, Repo, TrustLevel, TrustSettings, Verified};
 use sources::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;
+
+use super::payloads::commit_at;
 
 /// Where forges name the head of the pull request that an event is about.
 const HEADS: [&[&str]; 4] = [
@@ -22,8 +24,8 @@ pub(super) async fn verify(
     repo: &Repo,
     event: &Event,
     source: Source,
+    default_ref: String,
 ) -> Result<Verified, Error> {
-    let default_ref = mirrors.default_branch(source.repo).await?;
     let is_protected = repo.protects(event.built().0, &default_ref);
     let cause = event.cause.and_then(|run| state.runs.get(&run)).map(|run| &run.event);
     let level = TrustLevel::decide(event, is_protected, cause.map(|cause| cause.trust()));
@@ -36,10 +38,14 @@ pub(super) async fn verify(
 }
 
 /// Warnings for the workflow files that seem to use an id of the forge which nobody has registered, with their paths.
-pub(super) fn unknown_ids(repo: &Repo, files: &[(String, Vec<u8>)]) -> Vec<(Option<String>, String)> {
+/// Blocks while it searches the files.
+pub(super) fn unknown_ids(
+    trust: &TrustSettings,
+    files: &[(String, Vec<u8>)],
+) -> Vec<(Option<String>, String)> {
     let ids = [
-        (repo.trust.forge_id, "repository_id", "is Troupe's own id", "--forge-id"),
-        (repo.trust.forge_owner_id, "repository_owner_id", "is empty", "--forge-owner-id"),
+        (trust.forge_id, "repository_id", "is Troupe's own id", "--forge-id"),
+        (trust.forge_owner_id, "repository_owner_id", "is empty", "--forge-owner-id"),
     ];
     let mut warnings = Vec::new();
     for (path, bytes) in files {
@@ -62,10 +68,7 @@ async fn pull_request_head(mirrors: &Mirrors, event: &Event, source: Source) -> 
         return Ok(String::new());
     }
     let payload = contexts::payload(event);
-    let mut named = HEADS.iter().map(|path| contexts::of(&payload, path));
-    if let Some(head) =
-        named.find(|id| (12..=64).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_hexdigit()))
-    {
+    if let Some(head) = commit_at(&payload, &HEADS) {
         return Ok(head);
     }
     // The comments of GitHub and Gitea name no commit.

@@ -1,7 +1,7 @@
 //! Checks the output and artifacts of attempts, byte by byte.
 
 use crate::history::{Attempt, MILLI, Nanos, Output, Run, TOO_LATE};
-use crate::work::{ARTIFACT, Job};
+use crate::work::{ARTIFACT, Job, Kind};
 
 use super::facts::Facts;
 use super::{Invariant, Verdict};
@@ -13,7 +13,7 @@ const LATE: Nanos = 2_000 * MILLI;
 
 pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     for (run, job, planned) in facts.jobs() {
-        for (number, attempt) in (1..).zip(facts.attempts_of(&job.id)) {
+        for (number, attempt) in (attempts_before(facts, run) + 1..).zip(facts.attempts_of(&job.id)) {
             let whole = matches!(attempt.outcome.as_deref(), Some("succeeded" | "failed"));
             let nothing = Output::default();
             let output = facts.history.outputs.get(&attempt.id).unwrap_or(&nothing);
@@ -30,6 +30,23 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
             }
         }
     }
+}
+
+/// How many run attempts came before those of a run. The rerun of a push counts on from all earlier reruns, and
+/// clients do not know their order. So this is what its first output says, but at least what the repeated run used.
+fn attempts_before(facts: &Facts<'_>, run: &Run) -> u64 {
+    let repeated = run.rerun_of.as_ref().and_then(|id| facts.runs.get(id));
+    let Some(repeated) =
+        repeated.filter(|_| facts.kind(run).is_some_and(|kind| Kind::GRAPHS.contains(&kind)))
+    else {
+        return 0;
+    };
+    let used = repeated.jobs.iter().map(|job| job.attempts).fold(1, u64::max);
+    let mut attempts = run.jobs.iter().flat_map(|job| (1..).zip(facts.attempts_of(&job.id)));
+    let printed = attempts.find_map(|(number, attempt)| {
+        Job::run_attempt(facts.history.outputs.get(&attempt.id)?.log.as_ref()?)?.checked_sub(number)
+    });
+    printed.unwrap_or_default().max(attempts_before(facts, repeated) + used)
 }
 
 fn log(
@@ -110,7 +127,6 @@ fn artifacts(run: &Run, planned: Job, attempt: &Attempt, number: u64, output: &O
 mod tests {
     use super::super::sample::{SECOND, Sample, found};
     use super::*;
-    use crate::work::Kind;
 
     #[test]
     fn missing_log_of_a_lost_attempt_is_reported() {
@@ -119,6 +135,16 @@ mod tests {
         sample.lost_first(&run, 0);
         sample.output(&run, 0, 1).log = None;
         assert_eq!(found(&sample), [Invariant::OutputExact]);
+    }
+
+    #[test]
+    fn rerun_of_a_push_must_count_on() {
+        let mut sample = Sample::new();
+        let (first, again) = (sample.accepted("k", Kind::Broken), sample.run("k", Kind::Broken));
+        sample.repeats(&again, &first);
+        assert!(found(&sample).contains(&Invariant::OutputExact));
+        sample.count_on(&again);
+        assert_eq!(found(&sample), []);
     }
 
     #[test]

@@ -139,6 +139,15 @@ impl Sample {
         self.operation(Action::Rerun { run: of.to_owned() }, Answer::Done(run.to_owned()));
     }
 
+    /// Lets the first attempts of a run print that they are the second run attempt.
+    pub fn count_on(&mut self, run: &str) {
+        for (_, output) in
+            self.history.outputs.iter_mut().filter(|(id, _)| id.starts_with(&format!("{run}.")))
+        {
+            output.log = output.log.take().map(|text| text.replace(" 1 ", " 2 "));
+        }
+    }
+
     pub fn saw(&mut self, run: &str, there: bool) {
         let seen = there.then(|| self.runs[run].clone());
         self.history.sightings.push(Sighting { node: 1, asked: self.now, run: run.to_owned(), seen });

@@ -150,10 +150,11 @@ mod tests {
     #[test]
     fn rerun_may_sort_before_the_run_it_repeats() {
         let mut sample = Sample::new();
-        let first = sample.run("k", Kind::Chain);
-        let run = sample.accepted("k", Kind::Chain);
+        let first = sample.run("k", Kind::Diamond);
+        let run = sample.accepted("k", Kind::Diamond);
         assert!(first < run);
         sample.repeats(&first, &run);
+        sample.count_on(&first);
         assert_eq!(found(&sample), []);
     }
 
