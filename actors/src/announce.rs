@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use domain::settings::Values;
 use domain::{AnnounceKeys, AnnounceSettings, Command, NodeId, Reply};
+use secrets::Vault;
 use tokio::time::MissedTickBehavior;
-use vault::Vault;
 
 use crate::replica::Replica;
 

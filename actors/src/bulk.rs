@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use copies::bulk::{Shelf, serve};
-use links::Link;
+use replication::bulk::{Shelf, serve};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use transport::Link;
 
 use crate::supervisor::Child;
 use faults::Point;

@@ -1,6 +1,6 @@
 //! The status of a node's supervised actors by name, for readiness, metrics, and the reason why a node exits.
 //!
-//! Must not depend on what the actors do or when they are restarted. Supervisors report to it.
+//! Supervisors report to it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -11,9 +11,9 @@ use domain::Timestamp;
 use metrics::{counter, gauge};
 use tokio::time::Instant;
 
-use crate::clock;
 use crate::mailbox::Backlog;
 use crate::metrics::{ACTOR_RESTARTS, ACTORS_DOWN};
+use expansion::clock;
 
 /// A child's status. Restarts are counted within its supervisor's window.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{ClusterState, KeyId, NodeId};
-use vault::{Purpose, sealed_with};
+use secrets::{Purpose, sealed_with};
 
-use crate::secrets::kept;
+use expansion::job_secrets::kept;
 
 /// The keys of each member that has any.
 struct Holders<'a>(Vec<&'a [KeyId]>);

@@ -1,15 +1,15 @@
 //! Starts a node's actors: gateway, queue and runners under one supervisor.
 //!
-//! Must not depend on configuration files or HTTP. Everything it needs arrives in [`Parts`].
+//! Everything it needs arrives in [`Parts`].
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use copies::ClusterStorage;
 use domain::{BootId, Command, NodeId, Refusal, Reply};
 use futures::future::BoxFuture;
 use ractor::ActorRef;
+use replication::ClusterStorage;
 use tokio::task::JoinHandle;
 
 use crate::checkup::Checkup;
@@ -17,8 +17,9 @@ use crate::gateway::{self, Gateway, Handler, Outcome, Request, Wire};
 use crate::health::Board;
 use crate::queue::{self, Desk};
 use crate::replica::{ProposeError, SharedReplica};
-use crate::runner::{self, Runners, Sources, work::Work};
+use crate::runner::{self, Runners, Sources};
 use crate::supervisor::{Child, Message, Policy, Supervisor};
+use attempt::work::Work;
 
 /// Attempts to tell the cluster that this node is leaving, and the pause between them.
 const TRIES: u32 = 3;

@@ -2,8 +2,7 @@
 //! backoff, and the supervisor gives up when restarts are too frequent.
 //!
 //! By default, ractor stops a parent when a child exits, and reports nothing when `pre_start` fails. Here,
-//! both lead to a restart. Must not depend on what the children do. Jitter is a function passed in, so that
-//! tests are deterministic.
+//! both lead to a restart. Jitter is a function passed in, so that tests are deterministic.
 
 use std::any::Any;
 use std::collections::VecDeque;

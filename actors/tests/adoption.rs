@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::root::{self, Parts};
-use actors::runner::work::{Finished, Survivor, SurvivorsError, Task, Work};
 use actors::runner::{self, Sources};
 use actors::supervisor::Policy;
 use actors::{gateway, queue};
+use attempt::work::{Finished, Survivor, SurvivorsError, Task, Work};
 use domain::{
     AttemptId, BootId, Capacity, Command, Fence, JobId, Labels, NodeFacts, NodeId, Outcome, Placement, Reply,
     Resources, RunId,
 };
 use futures::future::BoxFuture;
-use sources::Mirrors;
+use git::Mirrors;
 use tokio::sync::watch;
 
 use crate::support;

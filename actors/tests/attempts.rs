@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use actors::runner::work::{Survivor, Work};
+use attempt::work::{Survivor, Work};
 use containers::FoundState;
 use domain::{JobSpec, Outcome};
 use tokio::time::Instant;

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use actors::runner::work::{Finished, Work};
-use actors::secrets::{JobSecrets, Unavailable};
+use attempt::work::{Finished, Work};
 use domain::{Action, ClusterState, Event, JobId, JobSpec, Level, Outcome, RepoId, StepSpec};
-use vault::Unopened;
+use expansion::job_secrets::{JobSecrets, Unavailable};
+use secrets::Unopened;
 
 use crate::support;
 use crate::support::rig::{FENCE, Kind, Rig, codes, run, spec};
@@ -330,8 +330,7 @@ async fn job_can_be_cancelled_while_its_files_are_hashed() {
     let rig = Rig::new(Kind::Processes, 117, &job(steps));
     let rig = rig.graceful();
     let mut running = rig.begin(false);
-    let first =
-        |told: &actors::runner::work::Told| told.steps.first().is_some_and(|step| step.outcome.is_some());
+    let first = |told: &attempt::work::Told| told.steps.first().is_some_and(|step| step.outcome.is_some());
     tokio::time::timeout(support::PATIENCE, running.told.wait_for(first)).await.unwrap().unwrap();
     running.cancel.cancel();
     let finished = running.end().await;

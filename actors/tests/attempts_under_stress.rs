@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::runner::work::{Finished, Work};
+use attempt::work::{Finished, Work};
 use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found, FoundState};
 use domain::{Action, JobSpec, Outcome, StepSpec};
 use futures::FutureExt;

@@ -178,7 +178,7 @@ async fn restarted_node_adopts_a_job_with_its_services() {
     assert!(
         pair.containers(0).await.iter().any(|found| service(found) && found.state == FoundState::Running)
     );
-    use actors::runner::work::Work;
+    use attempt::work::Work;
     let survivors = pair.nodes[0].work.survivors().await.expect("the engine answers");
     assert_eq!(survivors.len(), 1, "one attempt with all its containers: {survivors:?}");
     let mut again = pair.begin(pair::Given { attempt, fence, node: 0 }, true);

@@ -7,13 +7,13 @@ use actors::bulk;
 use actors::gateway::{Answer, CallError, Rejection, Request};
 use actors::supervisor::{Policy, Supervisor};
 use bytes::Bytes;
-use copies::bulk::{Client, FetchError, Peers, Shelf, Wanted};
 use domain::{AttemptId, Command, DeliveryId, Fence, Holding, JobId, NodeId, RunId};
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use links::{Dialer, Limits, Port, Protocol, ca};
+use replication::bulk::{Client, FetchError, Peers, Shelf, Wanted};
 use storage::blobs::ByteStream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use transport::{Dialer, Limits, Port, Protocol, ca};
 
 use crate::support::peers::{self, A, B, Here, facts, identity, peer, port_child};
 use crate::support::{OneCopy, PATIENCE};

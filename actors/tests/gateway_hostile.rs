@@ -3,8 +3,8 @@
 
 use actors::gateway::{Answer, CallError, Rejection, Request};
 use domain::{AttemptId, BootId, Fence, JobId, RunId};
-use links::{Dialer, Protocol, ca};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use transport::{Dialer, Protocol, ca};
 
 use crate::support::PATIENCE;
 use crate::support::peers::{A, B, Here, identity, peer, until, until_answered};

@@ -9,15 +9,15 @@ use actors::gateway::{self, Answer, Rejection};
 use actors::queue;
 use actors::replica::{Leadership, ProposeError, Replica};
 use actors::root::{self, Handle, Parts};
-use actors::runner::work::{Finished, Survivor, SurvivorsError, Task, Told, Work};
 use actors::runner::{self, Sources};
 use actors::supervisor::Policy;
+use attempt::work::{Finished, Survivor, SurvivorsError, Task, Told, Work};
 use domain::{
     AttemptId, BootId, Capacity, ClusterState, Command, Effect, Fence, JobId, JobState, LogIndex, NodeFacts,
     NodeId, Outcome, Reply, Resources, StepResult, Timestamp,
 };
 use futures::future::BoxFuture;
-use sources::Mirrors;
+use git::Mirrors;
 use tokio::sync::{broadcast, watch};
 
 use crate::support;

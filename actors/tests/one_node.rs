@@ -12,15 +12,15 @@ use std::time::{Duration, SystemTime};
 use actors::replica::Replica;
 use actors::replica::{Leadership, NodeAddress};
 use actors::root::{self, Handle, Parts};
-use actors::runner::work::Finished;
 use actors::runner::{Sources, reaper};
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
+use attempt::work::Finished;
 use domain::{
     Access, Artifact, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind,
     Fence, JobId, JobState, Labels, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
 };
-use sources::Mirrors;
+use git::Mirrors;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
 

@@ -16,8 +16,8 @@ use domain::{
     SpecBytes, StatusApi,
 };
 use fixtures::{FakeForge, Told, Trouble};
-use sources::Mirrors;
-use vault::{Purpose, Vault};
+use git::Mirrors;
+use secrets::{Purpose, Vault};
 
 use crate::support;
 use crate::support::{Bench, BenchWork, OneCopy, PATIENCE};

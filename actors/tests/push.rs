@@ -13,23 +13,24 @@ use std::process::Command as Process;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::attempt::{Containers, Options};
-use actors::published::{Published, Rules};
 use actors::root::{self, Handle, Parts};
 use actors::runner::Sources;
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
+use attempt::Published;
+use attempt::nodejs::Runtimes;
+use attempt::{Containers, Options};
 use containers::init_binary;
 use containers::{DockerExecutor, Executor, FakeExecutor};
-use copies::ClusterStorage;
 use domain::{
     Access, AttemptId, BootId, Capacity, ClusterState, Command, DeliveryId, DeliveryState, Event, EventKind,
     JobId, Labels, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
 };
+use expansion::published::Rules;
 use fixtures::{GitServer, git};
 use futures::StreamExt;
-use runtimes::Runtimes;
-use sources::Mirrors;
+use git::Mirrors;
+use replication::ClusterStorage;
 use storage::artifacts::Limits;
 use storage::logs::{Content, FrameRef};
 
@@ -111,7 +112,7 @@ async fn start_on(
         public_url: String::new(),
     };
     let reaper = runner::reaper::Options::default();
-    let runtimes = Runtimes::new(runtimes::Options {
+    let runtimes = Runtimes::new(attempt::nodejs::Options {
         directory: dir.join("provided"),
         url: String::new(),
         musl_url: String::new(),

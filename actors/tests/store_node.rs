@@ -10,12 +10,12 @@ use actors::{gateway, queue, runner};
 use domain::{
     AttemptId, BootId, Capacity, JobId, JobState, Labels, NodeFacts, NodeId, Outcome, Resources, RunId,
 };
-use links::{Dialer, Identity, Limits, Port, Protocol, ca};
+use git::Mirrors;
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
-use sources::Mirrors;
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Identity, Limits, Port, Protocol, ca};
 
 use crate::support;
 use crate::support::{Bench, BenchWork, PATIENCE, submission};

@@ -1,6 +1,4 @@
 //! Adjusts HTTP connections to the limit of open files, which they share with logs, links and jobs.
-//!
-//! Must not depend on what the files are used for.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

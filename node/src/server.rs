@@ -1,6 +1,4 @@
 //! Starts a node (identity, cluster port, store, HTTP, metrics) and stops it in order.
-//!
-//! Must not depend on requests or commands.
 
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
@@ -9,22 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::NodeName;
-use links::HttpsCertificate;
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
+use secrets::Vault;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use vault::Vault;
+use transport::HttpsCertificate;
 
-use crate::api::Api;
 use crate::config::{Config, Mail, OnStop};
-use crate::health::{Examined, Monitor};
 use crate::http::Routes;
 use crate::telemetry;
 use crate::tree::{self, Tree};
+use api::Api;
+use api::health::{Examined, Monitor};
 
 /// How long running requests may take when the node stops.
 const GRACE: Duration = Duration::from_secs(5);
@@ -43,13 +41,13 @@ pub enum Error {
     #[error(transparent)]
     Identity(#[from] raft_store::identity::Error),
     #[error(transparent)]
-    Links(#[from] links::Error),
+    Links(#[from] transport::Error),
     #[error(
         "cannot use the certificates of cluster.ca, cluster.cert and cluster.key: {0}; make them with `troupe ca init` and `troupe ca issue`"
     )]
-    Certificates(#[source] links::Error),
+    Certificates(#[source] transport::Error),
     #[error("cannot serve HTTPS with http.cert and http.key: {0}")]
-    Https(#[source] links::Error),
+    Https(#[source] transport::Error),
     #[error(
         "cannot serve HTTPS with only one of http.cert and http.key; set both, even if they are the same file"
     )]
@@ -67,7 +65,7 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] raft_store::OpenError),
     #[error(transparent)]
-    Secrets(#[from] vault::BadKeyFile),
+    Secrets(#[from] secrets::BadKeyFile),
     #[error(transparent)]
     Tree(#[from] tree::Error),
     /// The actors were restarted too often.
@@ -86,7 +84,7 @@ pub enum Error {
         "cannot use the CA's key of cluster.ca_key with cluster.ca: {0}; leave \
          cluster.ca_key empty on nodes without this key"
     )]
-    CaKey(#[source] links::Error),
+    CaKey(#[source] transport::Error),
     /// This node was removed from its cluster.
     #[error(
         "this node ({name}, id {node}) was removed from its cluster, and its id is never \
@@ -109,8 +107,8 @@ pub struct Server {
     actors: actors::root::Handle,
     data_dir: PathBuf,
     on_stop: OnStop,
-    links: Arc<dyn Fn() -> links::Counters + Send + Sync>,
-    identity: links::Identity,
+    links: Arc<dyn Fn() -> transport::Counters + Send + Sync>,
+    identity: transport::Identity,
     https: Option<HttpsCertificate>,
     /// One for each task that watches files.
     reloads: [Arc<Notify>; 3],
@@ -138,12 +136,12 @@ impl Server {
     /// As [`Server::start`].
     pub async fn start_with(config: &Config, program: &Path) -> Result<Self, Error> {
         let name: NodeName = config.node.name.parse()?;
-        let files = links::Files {
+        let files = transport::Files {
             ca: config.cluster.ca.clone(),
             cert: config.cluster.cert.clone(),
             key: config.cluster.key.clone(),
         };
-        let identity = links::Identity::load(files).map_err(Error::Certificates)?;
+        let identity = transport::Identity::load(files).map_err(Error::Certificates)?;
         if identity.name().as_str() != name.as_str() {
             let certificate = identity.name().as_str().to_owned();
             return Err(Error::WrongCertificate { certificate, name: name.to_string() });
@@ -161,15 +159,16 @@ impl Server {
             source,
         })?;
         let port =
-            links::Port::bind(&config.cluster.listen, identity.clone(), links::Limits::default()).await?;
+            transport::Port::bind(&config.cluster.listen, identity.clone(), transport::Limits::default())
+                .await?;
         let local = port.local_addr()?.to_string();
         let cluster_addr =
             if config.cluster.advertise.is_empty() { local } else { config.cluster.advertise.clone() };
-        let incoming = port.incoming(links::Protocol::Raft)?;
-        let of_actors = port.incoming(links::Protocol::Actors)?;
-        let of_bulk = port.incoming(links::Protocol::Bulk)?;
+        let incoming = port.incoming(transport::Protocol::Raft)?;
+        let of_actors = port.incoming(transport::Protocol::Actors)?;
+        let of_bulk = port.incoming(transport::Protocol::Bulk)?;
         let (strangers, signer) = (port.strangers()?, signer(config)?);
-        let dialer = links::Dialer::new(identity.clone());
+        let dialer = transport::Dialer::new(identity.clone());
         let (shutdown, tasks, streams) = (CancellationToken::new(), TaskTracker::new(), TaskTracker::new());
         let links = Arc::new(port.counters());
         tasks.spawn(port.run(shutdown.child_token()));
@@ -233,9 +232,9 @@ impl Server {
         let api = Api {
             store: store.clone(),
             http: config.http.clone(),
-            hook_room: crate::api::hook_room(),
-            hook_readers: crate::api::hook_readers(),
-            body_room: crate::api::request::room(),
+            hook_room: api::hook_room(),
+            hook_readers: api::hook_readers(),
+            body_room: api::request::room(),
             queue: config.queue.clone(),
             storage,
             actors: actors.board().clone(),
@@ -424,12 +423,12 @@ fn voting(config: &Config) -> Voting {
 }
 
 /// Signs the certificates of nodes that join, if this node has the CA's key.
-fn signer(config: &Config) -> Result<Option<links::ca::Signer>, Error> {
+fn signer(config: &Config) -> Result<Option<transport::ca::Signer>, Error> {
     let (ca, key) = (&config.cluster.ca, &config.cluster.ca_key);
     if key.as_os_str().is_empty() {
         return Ok(None);
     }
-    links::ca::Signer::load(ca, key).map(Some).map_err(Error::CaKey)
+    transport::ca::Signer::load(ca, key).map(Some).map_err(Error::CaKey)
 }
 
 fn timings(config: &Config) -> Timings {

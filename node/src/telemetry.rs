@@ -1,10 +1,11 @@
 //! Sets up the logs and metrics of the process, and serves metrics on their own listener.
 //!
-//! Describes the metrics of this crate. Must not depend on the metrics of other crates.
+//! Describes the metrics of this crate.
 
 use std::io::IsTerminal as _;
 use std::time::{Duration, SystemTime};
 
+use api::WEBHOOKS;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
@@ -22,7 +23,6 @@ pub const HTTP_SECONDS: &str = "troupe_http_request_duration_seconds";
 pub const HTTP_REFUSED: &str = "troupe_http_connections_refused_total";
 /// Always 1. The labels say which build runs: `version` and `commit`.
 pub const BUILD_INFO: &str = "troupe_build_info";
-pub const WEBHOOKS: &str = "troupe_webhooks_total";
 pub const LINKS: &str = "troupe_links_total";
 /// When this node's certificate or that of its CA expires, whichever comes first, in seconds since 1970.
 pub const CERTIFICATE_EXPIRY: &str = "troupe_certificate_expiry_timestamp_seconds";
@@ -129,10 +129,10 @@ pub fn describe() {
         CA_EXPIRY,
         "When the first certificate in this node's cluster.ca expires, in seconds since 1970."
     );
-    crate::health::describe_metrics();
+    api::health::describe_metrics();
     raft_store::describe_metrics();
     actors::metrics::describe();
-    copies::metrics::describe();
+    replication::metrics::describe();
     metrics_process::Collector::default().describe();
 }
 
@@ -145,7 +145,7 @@ pub fn render(handle: &PrometheusHandle) -> String {
 
 /// Records the connections to the cluster port by outcome, and when this node's certificates expire. The
 /// crate links counts them itself and does not depend on metrics.
-pub fn record_links(links: &links::Counters, expiry: links::Expiry) {
+pub fn record_links(links: &transport::Counters, expiry: transport::Expiry) {
     for (name, time) in [(CERTIFICATE_EXPIRY, expiry.earliest()), (CA_EXPIRY, expiry.ca)] {
         gauge!(name).set(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
     }

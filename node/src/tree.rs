@@ -1,41 +1,40 @@
 //! Creates the actors of a node from its configuration: executor, sources, logs, queue and runners.
-//!
-//! Must not depend on HTTP.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::app::App;
-use actors::attempt::{self, Containers};
 use actors::fitness::Fitness;
-use actors::isolation::Isolation;
-use actors::published::{Published, Rules};
 use actors::replica::SharedReplica;
 use actors::root::{self, Handle, Parts};
 use actors::runner::{Sources, reaper};
 use actors::supervisor::Policy;
 use actors::{bulk, gateway, queue, runner};
-use buckets::Bucket;
+use attempt::Published;
+use attempt::github_app::App;
+use attempt::nodejs::Runtimes;
+use attempt::{self, Containers};
 use containers::eviction::{Budget, DiskSpace};
 use containers::init_binary;
 use containers::{DockerExecutor, DockerOptions, Executor, FakeExecutor, Reachable};
-use copies::ClusterStorage;
 use domain::{BootId, Capacity, NodeFacts, NodeId, NodeName, NodeTraits, Resources};
+use expansion::isolation::Isolation;
+use expansion::published::Rules;
 use futures::future::BoxFuture;
-use links::{Dialer, Link};
+use git::Mirrors;
 use raft_store::Store;
-use runtimes::Runtimes;
-use sources::Mirrors;
+use replication::ClusterStorage;
+use replication::buckets::Bucket;
+use secrets::{SigningKey, Vault};
 use storage::artifacts::Limits;
 use storage::blobs::Blobs;
 use storage::caches;
 use storage::logs::LogStore;
 use tokio::sync::mpsc;
-use vault::{SigningKey, Vault};
+use transport::{Dialer, Link};
 
 use crate::config::{self, Config};
-use crate::health::obstacles;
+use api::health::obstacles;
 
 /// Limit for one git command, including the fetch of a large repository.
 const GIT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -59,11 +58,11 @@ pub enum Error {
     #[error("{0} (see runner.executor)")]
     Executor(#[from] containers::Error),
     #[error("{0} (see github_app.key_file)")]
-    AppKey(#[from] vault::BadSigningKey),
+    AppKey(#[from] secrets::BadSigningKey),
     #[error("cannot set up the client for the GitHub App: {0}")]
     App(#[from] reqwest::Error),
     #[error("cannot use storage.bucket with storage.bucket_options: {0}")]
-    Bucket(#[from] buckets::BadBucket),
+    Bucket(#[from] replication::buckets::BadBucket),
     #[error(transparent)]
     Start(#[from] root::StartError),
 }
@@ -179,13 +178,13 @@ fn storage(
 ) -> Result<ClusterStorage, Error> {
     let config::Storage { replicas, copy_timeout_ms, bucket, .. } = &config.storage;
     let bucket = (!bucket.is_empty()).then(|| Bucket::connect(bucket, &config.storage.options()));
-    Ok(ClusterStorage::new(copies::Parts {
+    Ok(ClusterStorage::new(replication::Parts {
         node,
         replica: Arc::clone(replica),
         blobs: Blobs::new(data.join("blobs")).with_reserve(config.raft.min_free_mib << 20),
         logs: LogStore::new(data.join("attempts"), config.runner.max_log_bytes),
         log_copies: LogStore::new(data.join("log-copies"), config.runner.max_log_bytes),
-        peers: Arc::new(copies::bulk::Client::new(dialer.clone(), Arc::clone(replica), SHELF_TIMEOUT)),
+        peers: Arc::new(replication::bulk::Client::new(dialer.clone(), Arc::clone(replica), SHELF_TIMEOUT)),
         bucket: bucket.transpose()?,
         replicas: *replicas,
         copy_timeout: Duration::from_millis(*copy_timeout_ms),
@@ -194,7 +193,7 @@ fn storage(
 
 /// Selects the secrets that a job gets from its repository.
 fn secrets(vault: Vault) -> attempt::Secrets {
-    Arc::new(move |state, of, event| actors::secrets::of_job(&vault, state, of, event))
+    Arc::new(move |state, of, event| expansion::job_secrets::of_job(&vault, state, of, event))
 }
 
 /// The GitHub App that makes tokens for jobs, if one is configured.
@@ -215,7 +214,7 @@ fn published(config: &config::Actions, data: &Path, program: &Path) -> Published
         commits_only: config.commits_only,
         prefer_javascript: config.prefer_javascript,
     };
-    let runtimes = Runtimes::new(runtimes::Options {
+    let runtimes = Runtimes::new(attempt::nodejs::Options {
         directory: config.node_directory.clone(),
         url: config.node_url.clone(),
         musl_url: config.node_musl_url.clone(),

@@ -1,11 +1,11 @@
 //! Secrets and credentials over HTTP: they are stored sealed and never shown. Omitted ones are kept; null
 //! removes them.
 
-use actors::secrets::kept;
 use domain::{Event, EventKind};
+use expansion::job_secrets::kept;
 use reqwest::{Method, StatusCode};
+use secrets::{Vault, sealed_with};
 use serde_json::{Value, json};
-use vault::{Vault, sealed_with};
 
 use crate::cli_support;
 use crate::support::{Alone, SECRET, sign};
@@ -222,9 +222,14 @@ async fn the_key_is_rotated_while_the_node_serves() {
     assert_eq!(hook.status(), StatusCode::OK);
     let (vault, state) = (Vault::read(file.path()).unwrap(), store.state());
     let repo = state.repos.first().unwrap().0;
-    let given =
-        actors::secrets::JobSecrets::open(&vault, &state, *repo, (&Event::of(EventKind::Push), ""), None)
-            .repository;
+    let given = expansion::job_secrets::JobSecrets::open(
+        &vault,
+        &state,
+        *repo,
+        (&Event::of(EventKind::Push), ""),
+        None,
+    )
+    .repository;
     assert_eq!(given["TOKEN"], Ok("s3cret".to_owned()));
     node.stop().await;
 }

@@ -1,6 +1,4 @@
 //! Commands with the token of whoever asks for them, and the check of what each asker may do.
-//!
-//! Must not depend on how a command is encoded or sent.
 
 use std::fmt;
 use std::sync::Arc;

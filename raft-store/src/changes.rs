@@ -1,6 +1,6 @@
 //! Keeps the latest changes of runs, jobs and nodes in this node's memory.
 //!
-//! Must not depend on who reads them. A slow reader holds nothing up: it finds a gap.
+//! A slow reader holds nothing up: it finds a gap.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,6 @@
 //! A client that proposes from outside a cluster, over the same links and in the same batches as its nodes.
 //!
-//! It needs a certificate of the cluster's CA and a token, and may do what the token allows. Must not depend
-//! on what a command means.
+//! It needs a certificate of the cluster's CA and a token, and may do what the token allows.
 
 use std::sync::Arc;
 use std::time::Duration;

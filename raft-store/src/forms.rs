@@ -4,8 +4,6 @@
 //! [`Form`] defines how each type of openraft is written and read; `#[serde(with = "crate::forms")]` uses it
 //! for a field. These formats belong to format version 1 and must never change: `tests/golden/raft.txt` has
 //! their bytes.
-//!
-//! Must not depend on where records are stored or sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! Consensus and storage: openraft with our own log store, state machine adapter and snapshots.
 //!
-//! Must not depend on actors, HTTP or Docker. The `domain` crate defines what a command means.
+//! The `domain` crate defines what a command means.
 
 mod asked;
 pub mod backup;

@@ -2,8 +2,6 @@
 //!
 //! A snapshot is written to a temporary file, synced and renamed, and then the directory is synced. So a
 //! visible snapshot is always complete.
-//!
-//! Must not depend on what is in a snapshot.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@
 //! The only module that uses ractor_cluster. Its sessions run over links that the crate links has accepted or
 //! dialled, so every session has a verified certificate. ractor_cluster's own plaintext listener cannot be
 //! switched off. It is bound to the loopback address, and every session that arrives there is killed before
-//! it can send anything. Must not depend on what the requests are about.
+//! it can send anything.
 
 mod envelope;
 mod inbox;
@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use domain::{BootId, NodeId, NodeName};
 use futures::future::BoxFuture;
-use links::{Dialer, Link};
 use ractor::{ActorId, pg, rpc};
 use tokio::sync::{Semaphore, mpsc};
+use transport::{Dialer, Link};
 
 pub use envelope::{Answer, MAX_ENVELOPE_BYTES, Outcome, Rejection, Request};
 

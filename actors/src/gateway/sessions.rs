@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use domain::{BootId, NodeId};
-use links::{Link, PeerName, Protocol};
 use metrics::gauge;
 use ractor::{Actor, ActorProcessingErr, ActorRef, pg};
 use ractor_cluster::node::{NodeConnectionMode, NodeServerSessionInformation};
@@ -21,6 +20,7 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
+use transport::{Link, PeerName, Protocol};
 
 use super::envelope::Sealed;
 use super::inbox::{Inbox, InboxMessage};
@@ -181,13 +181,13 @@ pub(super) fn child(gateway: Gateway, wire: Wire) -> Child {
 
 struct Keeper {
     gateway: Gateway,
-    dialer: links::Dialer,
+    dialer: transport::Dialer,
     server: ActorRef<NodeServerMessage>,
     inbox: ActorRef<InboxMessage>,
     ended: JoinSet<&'static str>,
     admitted: Arc<Mutex<HashMap<String, PeerName>>>,
     labels: AtomicU64,
-    dials: JoinSet<(NodeId, Result<Link, links::Error>)>,
+    dials: JoinSet<(NodeId, Result<Link, transport::Error>)>,
     dialing: HashSet<NodeId>,
     /// When a node may be dialled again, and the last pause.
     redial: HashMap<NodeId, (Instant, Duration)>,
@@ -205,7 +205,7 @@ impl Drop for Keeper {
 }
 
 impl Keeper {
-    async fn start(gateway: Gateway, dialer: links::Dialer) -> Result<Self, ActorProcessingErr> {
+    async fn start(gateway: Gateway, dialer: transport::Dialer) -> Result<Self, ActorProcessingErr> {
         let options = &gateway.inner.options;
         let table = gateway.inner.sessions.clone();
         table.lock().clear();
@@ -332,7 +332,7 @@ impl Keeper {
     fn dialled(
         &mut self,
         node: NodeId,
-        dialled: Result<Link, links::Error>,
+        dialled: Result<Link, transport::Error>,
     ) -> Result<(), ActorProcessingErr> {
         self.dialing.remove(&node);
         let first = self.gateway.inner.options.ping_every;

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use domain::NodeId;
-use links::PeerName;
 use metrics::counter;
+use transport::PeerName;
 
 use crate::metrics::GATEWAY_REFUSED;
 

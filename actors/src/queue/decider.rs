@@ -17,10 +17,10 @@ use workflow::NoFiles;
 use workflow::contexts::Facts;
 
 use super::Shared;
-use crate::contexts;
-use crate::contexts::needs::{self, Needs};
-use crate::isolation::{self, tasks::Decide};
 use crate::replica::ProposeError;
+use expansion::contexts;
+use expansion::contexts::needs::{self, Needs};
+use expansion::isolation::{self, tasks::Decide};
 use faults::Point;
 
 /// Maximum number of a repository's jobs that are decided in one round.

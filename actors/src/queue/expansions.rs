@@ -15,9 +15,9 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use crate::clock;
 use crate::gateway::Request;
 use crate::runner::expansion_pause as pause;
+use expansion::clock;
 use faults::Point;
 
 /// Maximum number of actions in one round.

@@ -16,9 +16,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use crate::contexts::urls::name_at_forge;
-use crate::post::Post;
-use vault::Purpose;
+use attempt::post::Post;
+use expansion::contexts::urls::name_at_forge;
+use secrets::Purpose;
 
 /// Pause before the next check of a repository whose token may not manage webhooks, and before an event is
 /// requested that the forge refused to send.

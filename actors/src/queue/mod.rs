@@ -1,7 +1,7 @@
 //! The job queue. It runs on the leader's node, only while that node leads.
 //!
 //! Effects wake its actors, but all decisions are derived from the state, again and again. A lost effect only
-//! costs time. Must not depend on containers or on how workflow files become runs.
+//! costs time.
 
 mod decider;
 mod dispatcher;
@@ -25,8 +25,8 @@ use std::time::Duration;
 use domain::{BootId, Holding, NodeId, NotRenewed};
 
 use crate::gateway::{Answer, Gateway, Outcome, Rejection};
-use crate::isolation::Isolation;
 use crate::replica::SharedReplica;
+use expansion::isolation::Isolation;
 use leases::Leases;
 pub use supervisor::child;
 pub use timer::next_time;

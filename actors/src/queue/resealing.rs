@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use crate::replica::ProposeError;
-use crate::secrets::kept;
-use vault::{Vault, sealed_with};
+use expansion::job_secrets::kept;
+use secrets::{Vault, sealed_with};
 
 /// Interval between checks for secrets sealed with another key.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -112,7 +112,7 @@ mod tests {
     };
 
     use super::*;
-    use vault::Purpose;
+    use secrets::Purpose;
 
     type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -142,7 +142,7 @@ mod tests {
 
     /// A repository with one secret of each kind, and one secret that cannot be opened.
     fn repository(vault: &Vault) -> Result<[Command; 3]> {
-        let seal = |purpose, text| Ok::<_, vault::NoKey>(Sealed(vault.seal("app", purpose, text)?.into()));
+        let seal = |purpose, text| Ok::<_, secrets::NoKey>(Sealed(vault.seal("app", purpose, text)?.into()));
         let status = StatusApi {
             forge: "github".to_owned(),
             api_url: "https://h".to_owned(),

@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use crate::clock;
+use expansion::clock;
 use faults::Point;
 
 /// Maximum number of runs or artifacts deleted by one command.

@@ -10,12 +10,12 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
 
 use super::Shared;
-use crate::clock;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{
     PLACEMENTS, PLAN_SECONDS, PREEMPTIONS, QUEUE_BOUND, QUEUE_OLDEST, QUEUE_OVERDUE, RESERVATIONS,
     age_seconds, record_job_counts,
 };
+use expansion::clock;
 use faults::Point;
 
 /// The pause after a plan that achieved nothing is this many times its duration, but at least one debounce and at

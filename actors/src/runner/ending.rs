@@ -6,9 +6,9 @@ use std::time::Duration;
 use domain::{AttemptId, Outcome, Timestamp};
 use tokio::time::Instant;
 
-use super::work::{Finished, Survivor};
 use super::{Held, Runners, Shared, lock};
-use crate::clock;
+use attempt::work::{Finished, Survivor};
+use expansion::clock;
 
 /// Time between two checks of what still runs.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

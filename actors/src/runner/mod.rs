@@ -1,23 +1,17 @@
 //! Runs this node's attempts: slots, runners, adoption after a restart, results, the node's lease, and
 //! expansions.
-//!
-//! Must not depend on containers (see [`work::Work`]) or on how the queue decides.
 
-mod attempt;
 mod contents;
 mod ending;
-pub(crate) mod expander;
+mod execution;
 mod heart;
 mod heed;
 mod margin;
 pub mod reaper;
-mod report;
 #[allow(clippy::module_inception, reason = "the actor's own name")]
 mod runner;
-mod start;
 mod supervisor;
 mod traits;
-pub mod work;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -38,9 +32,10 @@ use crate::gateway::{Answer, Gateway, Outcome as Reply, Rejection};
 use crate::mailbox::{Address, Directory};
 use crate::replica::SharedReplica;
 use crate::supervisor::Child;
-use attempt::SharedWork;
-pub use expander::Sources;
-pub(crate) use expander::pause as expansion_pause;
+use attempt::work::Work;
+use execution::SharedWork;
+pub use expansion::delivery::Sources;
+pub(crate) use expansion::delivery::pause as expansion_pause;
 use margin::Margin;
 use supervisor::{Message, RunnerSupervisor};
 
@@ -64,7 +59,7 @@ pub struct Options {
     pub first_lease: Duration,
     /// This node's lease ends at least this much earlier than the leader's record of it.
     pub margin: Duration,
-    pub storage: copies::ClusterStorage,
+    pub storage: replication::ClusterStorage,
     pub reaper: reaper::Options,
 }
 
@@ -143,7 +138,7 @@ impl std::fmt::Debug for Runners {
 
 impl Runners {
     #[must_use]
-    pub fn new(replica: SharedReplica, work: Arc<dyn work::Work>, options: Options) -> Self {
+    pub fn new(replica: SharedReplica, work: Arc<dyn Work>, options: Options) -> Self {
         let shared = Shared {
             replica,
             work,

@@ -3,8 +3,7 @@
 //! networks of slots that no longer exist, and mirrors of removed repositories.
 //!
 //! It first lists what is on this node and then waits until the local state is at least that recent. Anything
-//! that the state does not contain then has been deleted, and is not merely too new to be in it. Must not
-//! depend on containers.
+//! that the state does not contain then has been deleted, and is not merely too new to be in it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,9 +16,10 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::supervisor::Message;
-use super::work::{Survivor, SurvivorsError};
-use super::{Runners, lock, present, report};
+use super::{Runners, lock, present};
 use crate::replica::ProposeError;
+use attempt::report;
+use attempt::work::{Survivor, SurvivorsError};
 use faults::{Bug, Point};
 use storage::artifacts::remembered;
 use storage::blobs::{Blobs, is_old};
@@ -174,7 +174,7 @@ fn parse(name: &str) -> Option<AttemptId> {
 fn remove(attempts: &Path, store: &Blobs, options: &Options, found: &Found) -> io::Result<()> {
     let (mut logs, mut blobs, mut failed) = (0, 0, None);
     for attempt in &found.logs {
-        match trees::remove_tree(&report::directory(attempts, *attempt)) {
+        match safe_fs::remove_tree(&report::directory(attempts, *attempt)) {
             Ok(()) => logs += 1,
             Err(error) => failed = failed.or(Some(error)),
         }

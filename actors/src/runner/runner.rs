@@ -7,9 +7,9 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::work::{Finished, Start, Task, Told};
-use super::{Shared, attempt};
+use super::{Shared, execution};
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
+use attempt::work::{Finished, Start, Task, Told};
 
 /// Runs one attempt. If this actor stops before the attempt ends, the container keeps running and the next
 /// runner adopts it.
@@ -92,10 +92,10 @@ impl Actor for Runner {
         match duty {
             Duty::Run { slot, adopted } => {
                 let task = task(slot, adopted);
-                state.run(attempt::run_attempt(shared, task, told));
+                state.run(execution::run_attempt(shared, task, told));
             }
-            Duty::Conclude(finished) => state.run(attempt::report_end(shared, attempt, fence, finished)),
-            Duty::Report(end) => state.run(attempt::report_and_clean(shared, end)),
+            Duty::Conclude(finished) => state.run(execution::report_end(shared, attempt, fence, finished)),
+            Duty::Report(end) => state.run(execution::report_and_clean(shared, end)),
             Duty::Clean => state.run(async move { shared.work.clean(attempt, fence).await }),
         }
         Ok(state)

@@ -9,11 +9,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::runner::{self, Duty, Runner};
-use super::work::{Finished, Survivor};
-use super::{Held, Runners, Shared, Sources, expander, lock, present, report};
-use crate::clock;
+use super::{Held, Runners, Shared, Sources, lock, present};
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{SELF_FENCED, SLOTS};
+use attempt::report;
+use attempt::work::{Finished, Survivor};
+use expansion::clock;
 use faults::Point;
 
 /// Starts one [`Runner`] for each attempt of this node.
@@ -339,7 +340,7 @@ impl State {
         if self.expanding.insert(delivery) {
             let (shared, sources) = (self.runners.shared.clone(), self.sources.clone());
             self.tasks.spawn(async move {
-                expander::expand(&shared.replica, &sources, delivery, fence).await;
+                expansion::delivery::expand(&shared.replica, &sources, delivery, fence).await;
                 Ok(Message::Expanded(delivery))
             });
         }

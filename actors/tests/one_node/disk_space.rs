@@ -1,7 +1,7 @@
 //! Tests that deleting a workspace holds no slot, with real attempts as plain processes.
 
-use actors::attempt::Containers;
-use actors::runner::work::{Survivor, SurvivorsError, Task, Work};
+use attempt::Containers;
+use attempt::work::{Survivor, SurvivorsError, Task, Work};
 use containers::{Executor, FakeExecutor, init_binary};
 use futures::future::BoxFuture;
 

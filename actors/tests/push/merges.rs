@@ -82,8 +82,7 @@ async fn jobs_build_the_merge_unless_the_repository_builds_heads() {
             let (mirrors, url) =
                 (Mirrors::new(dir.path().join("other"), Duration::from_secs(20)), request.server.url());
             let (git_ref, commit) = (run.event.git_ref.clone(), request.head.clone());
-            let head =
-                sources::Source { repo: REPO, url: sources::CloneUrl::parse(&url).unwrap(), git_ref, commit };
+            let head = git::Source { repo: REPO, url: git::CloneUrl::parse(&url).unwrap(), git_ref, commit };
             mirrors.ensure_merge(&head, merge).await.unwrap();
             assert_eq!(git(&mirrors.dir(REPO), &["cat-file", "-t", &merge.commit]).unwrap().trim(), "commit");
         }

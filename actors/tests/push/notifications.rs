@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use actors::published::Rules;
 use actors::replica::Replica;
 use domain::{
     ClusterState, Command, DeliveryId, Event, EventKind, NodeId, PutRule, Reply, Rule, RuleRecord, Target,
     limits,
 };
+use expansion::published::Rules;
 use fixtures::{GitServer, MailServer, Webhook, WebhookServer};
 use notify::{MailSettings, Mailer, Settings};
+use secrets::Vault;
 use serde_json::Value;
 use tokio::task::block_in_place;
-use vault::Vault;
 
 use super::{Node, REPO, accept, expanded, repository, start_on};
 use crate::support::{OneCopy, PATIENCE};

@@ -11,15 +11,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actors::replica::{Leadership, NodeAddress, ProposeError, Replica, SharedReplica};
-use actors::runner::work::{Finished, Survivor, SurvivorsError, Task, Work};
-use copies::ClusterStorage;
-use copies::bulk::{FetchError, Peers, Shelf, Wanted};
+use attempt::work::{Finished, Survivor, SurvivorsError, Task, Work};
 use domain::{
     AttemptId, ClusterState, Command, Condition, Contents, Effect, Entry, Fence, JobId, LogIndex, NewJob,
     NewRun, NodeId, Outcome, Policy, PutPolicy, RaiseRelease, Release, Reply, Requirements, Reserve,
     Resources, RunId, SpecBytes, Timestamp,
 };
 use futures::future::BoxFuture;
+use replication::ClusterStorage;
+use replication::bulk::{FetchError, Peers, Shelf, Wanted};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -108,7 +108,7 @@ impl Shelves {
         dir: &Path,
         logs: LogStore,
     ) -> ClusterStorage {
-        let storage = ClusterStorage::new(copies::Parts {
+        let storage = ClusterStorage::new(replication::Parts {
             node,
             replica,
             blobs: Blobs::new(dir.join("blobs")),

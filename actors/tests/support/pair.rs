@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use actors::attempt::{Containers, Options};
 use actors::replica::Replica;
-use actors::runner::work::{Finished, Start, Task, Told, Work};
+use attempt::work::{Finished, Start, Task, Told, Work};
+use attempt::{Containers, Options};
 use containers::init_binary;
 use containers::{DockerExecutor, Executor, FakeExecutor, Found};
-use copies::ClusterStorage;
 use domain::{
     Access, Action, AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, DeliveryState, Event,
     EventKind, Fence, JobId, JobSpec, Labels, Native, NewJob, NewRun, NodeFacts, NodeId, Placement, Progress,
     RepoId, Resources, RunId, Sealed, SpecBytes, StepSpec,
 };
 use futures::StreamExt;
-use sources::Mirrors;
+use git::Mirrors;
+use replication::ClusterStorage;
 use storage::artifacts::Limits;
 use storage::blobs::Blobs;
 use storage::logs::{Content, LogStore, follow};

@@ -8,9 +8,9 @@ use std::time::Duration;
 use actors::gateway::{Answer, CallError, Gateway, Handler, Options, Rejection, Request, Wire};
 use actors::supervisor::{Child, Policy, Supervisor};
 use domain::{BootId, Capacity, Command, Labels, NodeFacts, NodeId};
-use links::{Dialer, Identity, Limits, Port, Protocol, ca};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Identity, Limits, Port, Protocol, ca};
 
 use crate::support::{OneCopy, PATIENCE};
 

@@ -5,9 +5,8 @@ use std::process::Command as Process;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::attempt::{Containers, DeviceKind, Options};
-use actors::runner::work::{Finished, Start, Task, Told};
-use actors::secrets::JobSecrets;
+use attempt::work::{Finished, Start, Task, Told};
+use attempt::{Containers, DeviceKind, Options};
 use containers::init_binary;
 use containers::{ContainerId, Device, DockerExecutor, Executor, FakeExecutor, FoundState};
 use domain::{
@@ -15,8 +14,9 @@ use domain::{
     EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeFacts, NodeId, NodeTraits, Outcome,
     Placement, RepoId, Requirements, Resources, RunId, Sealed, SpecBytes, StepSpec,
 };
+use expansion::job_secrets::JobSecrets;
 use futures::StreamExt;
-use sources::Mirrors;
+use git::Mirrors;
 use storage::artifacts::Limits;
 use storage::logs::{Content, Frame, LogStore, follow};
 use tokio::sync::watch;
@@ -303,7 +303,7 @@ impl Rig {
     }
 
     pub fn begin(&self, adopted: bool) -> Running {
-        use actors::runner::work::Work;
+        use attempt::work::Work;
         let (progress, told) = watch::channel(Told::default());
         let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
         let task = Task {

@@ -14,9 +14,9 @@ use storage::artifacts::named::SUMMARY;
 use super::resolve::{self, TargetArgs};
 use super::target;
 use super::{Client, Failure, runs, table};
-use crate::api::Problem;
-use crate::api::dto::{ArtifactView, JobView, RunArtifactView};
-use crate::api::page::Page;
+use api::Problem;
+use api::dto::{ArtifactView, JobView, RunArtifactView};
+use api::page::Page;
 use download::save_zip;
 pub use download::{Wanted, bring};
 

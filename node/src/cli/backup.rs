@@ -16,8 +16,8 @@ use tempfile::NamedTempFile;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::{Client, Failure, lost_output, table};
-use crate::api::dto::LostOutputView;
-use crate::backup::{Beside, surviving};
+use api::archive::{Beside, surviving};
+use api::dto::LostOutputView;
 
 /// Exit code when some logs or files are missing from the backup.
 const INCOMPLETE: u8 = 1;

@@ -7,7 +7,7 @@ use reqwest::Method;
 use super::pages::{self, Limit, Show};
 use super::repos::at;
 use super::{Client, Failure, table};
-use crate::api::dto::{CacheView, CachesRemoved};
+use api::dto::{CacheView, CachesRemoved};
 
 /// Selects caches of a repository.
 #[derive(Debug, clap::Args)]

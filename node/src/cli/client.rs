@@ -1,6 +1,4 @@
 //! The HTTP client of the CLI. It talks to one API at any of several addresses.
-//!
-//! Must not depend on commands or on how results are shown.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -17,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{Failure, table, text};
-use crate::api::{Code, Problem};
+use api::{Code, Problem};
 
 const DEFAULT_ADDR: &str = "127.0.0.1:7070";
 /// Time limit for opening a connection.

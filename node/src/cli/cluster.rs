@@ -10,7 +10,7 @@ use super::client::escaped;
 use super::failure::REFUSED;
 use super::pages::Show;
 use super::{Client, Failure, backup, lost_output, recover, removing, reseed, restore, storage, table};
-use crate::api::dto::{Leads, MemberRemoved, MemberView};
+use api::dto::{Leads, MemberRemoved, MemberView};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

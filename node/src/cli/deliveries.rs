@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::pages::{self, Limit, Show};
 use super::{Client, Failure, table};
-use crate::api::dto::DeliveryView;
+use api::dto::DeliveryView;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

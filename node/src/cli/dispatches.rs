@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::repos::at;
 use super::{Client, Failure, table};
-use crate::api::dto::{Accepted, Dispatch, Input, RepositoryEvent};
+use api::dto::{Accepted, Dispatch, Input, RepositoryEvent};
 
 /// Parses `NAME=VALUE`.
 pub fn input(text: &str) -> Result<(String, String), String> {

@@ -6,8 +6,8 @@ use reqwest::Method;
 
 use super::client::escaped;
 use super::{Client, Failure, span, storage, table};
-use crate::api::dto::{Drain, NodeView};
-use crate::api::{Code, Problem};
+use api::dto::{Drain, NodeView};
+use api::{Code, Problem};
 
 /// Interval between checks of what still runs.
 const LOOK: Duration = Duration::from_millis(500);

@@ -8,8 +8,8 @@ use serde_json::json;
 use super::client::escaped;
 use super::repos::at;
 use super::{Client, Failure, span, table};
-use crate::api::dto::{EnvironmentView, PutEnvironment};
-use crate::api::page::Page;
+use api::dto::{EnvironmentView, PutEnvironment};
+use api::page::Page;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -96,7 +96,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 }
 
 fn wait(environment: &EnvironmentView) -> Option<String> {
-    (environment.wait_seconds > 0).then(|| pages::text::duration(u64::from(environment.wait_seconds) * 1000))
+    (environment.wait_seconds > 0).then(|| common::text::duration(u64::from(environment.wait_seconds) * 1000))
 }
 
 /// Continues a sentence about its jobs.

@@ -1,12 +1,10 @@
 //! The events of a run. Each is the whole run: first as it is, then after each change.
-//!
-//! Must not depend on what callers do with them.
 
 use domain::{JobId, RunId};
 
 use super::follow::{Follow, Patience, Say};
 use super::{Client, Failure, target};
-use crate::api::dto::RunView;
+use api::dto::RunView;
 
 pub struct Events {
     client: Client,

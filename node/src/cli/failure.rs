@@ -1,6 +1,4 @@
 //! Why a command fails, and the exit code for it (docs/cli.md).
-//!
-//! Must not depend on which command failed.
 
 use std::path::PathBuf;
 
@@ -11,8 +9,8 @@ use raft_store::recovery::RecoverError;
 use super::join::Error as JoinError;
 use super::reference::RunName;
 use super::run::machine::Error as Local;
-use crate::api::Code;
 use crate::server::Error as ServerError;
+use api::Code;
 
 /// The exit code of failures that may pass: trying again can help.
 pub(super) const UNAVAILABLE: u8 = 5;
@@ -24,7 +22,7 @@ const REMOVED: u8 = 7;
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     #[error("{0}")]
-    Problem(#[from] crate::api::Problem),
+    Problem(#[from] api::Problem),
     #[error("cannot reach {tried}; is a node running there? (--addr, TROUPE_ADDR)")]
     Unreachable { tried: String },
     #[error("invalid address {addr:?}: {why}; use http://HOST:PORT (--addr, TROUPE_ADDR)")]
@@ -134,7 +132,7 @@ pub enum Failure {
     #[error("{addr} sent an incomplete or invalid backup: {why}; nothing was kept")]
     NoBackup { addr: String, why: String },
     #[error(transparent)]
-    Links(#[from] links::Error),
+    Links(#[from] transport::Error),
     #[error("timed out waiting for {what}; see the nodes' logs for the reason")]
     Failover { what: &'static str },
     #[error("{command:?} ended with {status}")]
@@ -224,7 +222,7 @@ impl Failure {
             Self::Exists { .. }
             | Self::ShorterRetention { .. }
             | Self::NoToken
-            | Self::Links(links::Error::Exists { .. })
+            | Self::Links(transport::Error::Exists { .. })
             | Self::Recover(RecoverError::NotEmpty { .. }) => REFUSED,
             Self::Telemetry(_)
             | Self::Server(_)

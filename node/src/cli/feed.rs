@@ -7,8 +7,8 @@ use super::client::escaped;
 use super::follow::{Follow, Patience, to_stderr};
 use super::reference::RunName;
 use super::{Client, Failure, resolve, table};
-use crate::api::dto::EventView;
-use crate::api::logs::text::timestamp;
+use api::dto::EventView;
+use api::logs::text::timestamp;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -1,6 +1,4 @@
 //! Event streams that survive broken connections: they resume where they were, for a bounded time.
-//!
-//! Must not depend on what events mean, except `error`, which ends every stream of this API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -210,7 +208,7 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
-    use crate::api::{Code, Problem};
+    use api::{Code, Problem};
 
     fn patience(tries: u32) -> Patience {
         Patience { first: Duration::ZERO, most: Duration::ZERO, tries }

@@ -1,6 +1,4 @@
 //! Runs git in the user's checkout, with the user's configuration but without hooks.
-//!
-//! Must not depend on what it is used for.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::{Client, Failure, table};
-use crate::api::Code;
-use crate::api::dto::{FindingView, HealthView};
+use api::Code;
+use api::dto::{FindingView, HealthView};
 
 const PATH: &str = "/v1/health";
 

@@ -4,8 +4,8 @@
 
 use super::Failure;
 use super::reference::RunName;
-use crate::api::dto::JobView;
-use crate::api::{Code, Problem};
+use api::dto::JobView;
+use api::{Code, Problem};
 
 /// The command that lists each kind of thing.
 const LISTS: [(&str, &str); 11] = [

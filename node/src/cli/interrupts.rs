@@ -1,6 +1,4 @@
 //! Counts interrupts. The first asks for an orderly end, the second for an immediate one.
-//!
-//! Must not depend on what is ended.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;

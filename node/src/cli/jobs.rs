@@ -7,7 +7,7 @@ use super::pages::{self, Limit, Show};
 use super::resolve::TargetArgs;
 use super::target::{Target, standing};
 use super::{Client, Failure, runs, table};
-use crate::api::dto::JobView;
+use api::dto::JobView;
 
 pub const COLUMNS: [&str; 7] = ["id", "key", "state", "node", "attempts", "took", "reason"];
 

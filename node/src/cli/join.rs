@@ -31,9 +31,9 @@ pub enum Error {
     )]
     Address { listen: String },
     #[error(transparent)]
-    Name(#[from] links::InvalidPeerName),
+    Name(#[from] transport::InvalidPeerName),
     #[error(transparent)]
-    Links(#[from] links::Error),
+    Links(#[from] transport::Error),
     #[error(transparent)]
     DataDir(#[from] server::Error),
     #[error("cannot {action} {}: {source}", path.display())]
@@ -54,7 +54,7 @@ pub async fn join(config: &Config, ticket: &Ticket) -> Result<(), Error> {
     if !unfinished.begun() {
         ensure_not_a_node(config)?;
     }
-    let name: links::PeerName = config.node.name.parse()?;
+    let name: transport::PeerName = config.node.name.parse()?;
     let cluster_addr = address(config)?;
     let csr_pem = unfinished.request(&name)?;
     let node = raft_store::identity::load_or_create(&LocalDisk, data).map_err(server::Error::from)?;
@@ -114,11 +114,11 @@ impl Unfinished {
 
     /// Returns the certificate request and creates it once. The key is written first, so that an existing
     /// request always has its key.
-    fn request(&self, name: &links::PeerName) -> Result<String, Error> {
+    fn request(&self, name: &transport::PeerName) -> Result<String, Error> {
         if self.begun() {
             return fs::read_to_string(self.csr()).map_err(failed("read", &self.csr()));
         }
-        let made = links::ca::request(name)?;
+        let made = transport::ca::request(name)?;
         fs::create_dir_all(&self.dir).map_err(failed("create", &self.dir))?;
         write(&self.key(), &made.key_pem, 0o600)?;
         write(&self.csr(), &made.csr_pem, 0o644)?;

@@ -1,6 +1,4 @@
 //! The live view of a run on a terminal: one line per job, redrawn as the job changes and as time passes.
-//!
-//! Must not depend on how events arrive.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -17,7 +15,7 @@ use super::nodes::Names;
 use super::table::{duration, now, plain};
 use super::target::standing;
 use super::{Client, Failure, colour, jobs};
-use crate::api::dto::{JobView, RunView};
+use api::dto::{JobView, RunView};
 
 /// Interval between redraws while nothing changes.
 const DRAW: Duration = Duration::from_millis(200);

@@ -1,6 +1,4 @@
 //! Commands that need no other node: `node`, `config`, `ca`.
-//!
-//! Must not depend on the HTTP API.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -37,7 +35,7 @@ pub enum CaCommand {
     Issue {
         /// Name of the node, as in node.name of its configuration.
         #[arg(value_parser = peer_name)]
-        name: links::PeerName,
+        name: transport::PeerName,
         /// Directory with the certificate authority's files.
         #[arg(long, value_name = "DIR", default_value = ".")]
         ca: PathBuf,
@@ -107,7 +105,7 @@ pub fn config(command: &ConfigCommand, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-fn peer_name(text: &str) -> Result<links::PeerName, links::InvalidPeerName> {
+fn peer_name(text: &str) -> Result<transport::PeerName, transport::InvalidPeerName> {
     text.parse()
 }
 
@@ -115,11 +113,11 @@ fn peer_name(text: &str) -> Result<links::PeerName, links::InvalidPeerName> {
 pub fn ca(command: &CaCommand, json: bool) -> Result<(), Failure> {
     let (cert, key) = match command {
         CaCommand::Init { dir } => {
-            links::ca::init(dir)?;
+            transport::ca::init(dir)?;
             (dir.join("ca.pem"), dir.join("ca-key.pem"))
         }
         CaCommand::Issue { name, ca, out, days } => {
-            let files = links::ca::issue(ca, out, name, *days)?;
+            let files = transport::ca::issue(ca, out, name, *days)?;
             (files.cert, files.key)
         }
     };

@@ -1,7 +1,5 @@
 //! `troupe logs`: prints the output of jobs byte for byte on the standard output, and everything else on the
 //! standard error.
-//!
-//! Must not depend on where output is stored.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -16,7 +14,7 @@ use super::hints::WhyHint;
 use super::resolve::TargetArgs;
 use super::target::{self, Target, standing};
 use super::{Client, Failure, runs, table};
-use crate::api::dto::{AttemptView, JobView, RunView};
+use api::dto::{AttemptView, JobView, RunView};
 
 pub mod attempt;
 mod grep;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::failure::REFUSED;
 use super::{Client, Failure, storage, table};
-use crate::api::dto::{LostItem, LostOutputView};
+use api::dto::{LostItem, LostOutputView};
 
 const PATH: &str = "/v1/storage/lost";
 /// A table lists at most this many logs and artifacts.

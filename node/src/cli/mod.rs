@@ -1,7 +1,6 @@
 //! The command line, one file per family of commands. docs/cli.md lists the exit codes.
 //!
-//! Must not depend on the server's internals. Only `node`, `config`, `ca`, `workflow run`, `cluster recover`,
-//! `cluster restore` and `cluster backup --verify` bypass the HTTP API.
+//! Only `node`, `config`, `ca`, `workflow run`, `cluster recover`, `cluster restore` and `cluster backup --verify` bypass the HTTP API.
 
 mod artifacts;
 mod backup;
@@ -253,7 +252,7 @@ const WIND_UP: std::time::Duration = std::time::Duration::from_secs(1);
 /// Parses this process's arguments and runs the command.
 #[must_use]
 pub fn main() -> ExitCode {
-    if std::env::args_os().skip(1).eq([actors::isolation::CHILD_ARGUMENT]) {
+    if std::env::args_os().skip(1).eq([expansion::isolation::CHILD_ARGUMENT]) {
         return expander();
     }
     let cli = parse();
@@ -281,7 +280,7 @@ pub fn main() -> ExitCode {
 
 /// Runs as the child process in which a node reads workflow files.
 fn expander() -> ExitCode {
-    match actors::isolation::serve() {
+    match expansion::isolation::serve() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("troupe: cannot read workflow files for a node: {error}");

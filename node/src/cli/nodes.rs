@@ -10,8 +10,8 @@ use super::client::escaped;
 use super::failure::UNAVAILABLE;
 use super::pages::Show;
 use super::{Client, Failure, health, storage, table};
-use crate::api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
-use crate::api::page::Page;
+use api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
+use api::page::Page;
 
 /// Maximum number of repositories to name in one row.
 const SHOWN: usize = 5;

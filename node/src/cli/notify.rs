@@ -10,7 +10,7 @@ use super::client::escaped;
 use super::pages::Show;
 use super::secrets::value_in;
 use super::{Client, Failure, table};
-use crate::api::dto::{NotifyOn, PutRule, RulePut, RuleTested, RuleView};
+use api::dto::{NotifyOn, PutRule, RulePut, RuleTested, RuleView};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -1,13 +1,11 @@
 //! Fetches lists page by page until there are as many entries as requested.
-//!
-//! Must not depend on what is listed.
 
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{Client, Failure, table};
-use crate::api::page::Page;
+use api::page::Page;
 
 /// Largest page that the API allows.
 const PAGE: u32 = 500;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use actors::mint::Mint;
 use domain::{Condition, Event, EventKind, JobForm, NewJob, NewRun, Release};
+use expansion::mint::Mint;
 use serde_json::{Value, json};
 use workflow::Occasion;
 use workflow::contexts::Facts;

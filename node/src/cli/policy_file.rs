@@ -3,11 +3,11 @@
 use std::io::{self, Read};
 use std::path::Path;
 
-use pages::text::shorten;
+use common::text::shorten;
 use toml::de::DeTable;
 
 use super::{Failure, text};
-use crate::api::dto::QueuePolicy;
+use api::dto::QueuePolicy;
 
 const MAX_BYTES: u64 = 1 << 20;
 

@@ -6,8 +6,8 @@ use reqwest::Method;
 use serde_json::Value;
 
 use super::{Client, Failure, policy_file, table};
-use crate::api::dto::{PolicyPut, QueuePolicy, QueueView, TurnView};
-use crate::api::page;
+use api::dto::{PolicyPut, QueuePolicy, QueueView, TurnView};
+use api::page;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -77,7 +77,7 @@ async fn show(client: &Client, limit: u16, json: bool) -> Result<(), Failure> {
 fn row(TurnView { job, share, position, .. }: &TurnView) -> Vec<String> {
     vec![
         job.id.clone(),
-        pages::text::shorten(&job.name, 40),
+        common::text::shorten(&job.name, 40),
         share.clone(),
         position.to_string(),
         job.priority.to_string(),

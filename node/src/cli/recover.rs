@@ -8,10 +8,10 @@ use raft_store::recovery::{Found, Recovery};
 use serde_json::json;
 
 use super::{Failure, join, lost_output, restore, table};
-use crate::api::dto::LostOutputView;
 use crate::config::Config;
 use crate::server::{self, Error};
-use crate::surviving::Surviving;
+use api::dto::LostOutputView;
+use api::surviving::Surviving;
 
 /// Exit code without --yes: nothing was changed.
 const NOT_DONE: u8 = 4;
@@ -42,7 +42,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     }
     restore::check_retention(&state, &config)?;
     let me = NodeAddress { name: config.node.name.clone(), cluster_addr: join::address(&config)? };
-    let cluster = recovery.carry_out(me, crate::api::now()).await?;
+    let cluster = recovery.carry_out(me, api::now()).await?;
     show(&found, node, Some(cluster), &lost, json)?;
     if !json {
         table::say(

@@ -3,14 +3,14 @@
 use std::io::{IsTerminal as _, Write as _};
 
 use domain::{RepoName, is_same_source};
+use git::CloneUrl;
 use serde_json::Value;
-use sources::CloneUrl;
 
 use super::client::escaped;
 use super::repos::at;
 use super::{Client, Failure, storage, table};
-use crate::api::dto::{EnvironmentView, RepoView, SecretNames};
-use crate::api::page::Page;
+use api::dto::{EnvironmentView, RepoView, SecretNames};
+use api::page::Page;
 
 /// What is removed with a repository: the API's path for it, the field of the list, and its singular and
 /// plural.

@@ -12,7 +12,7 @@ use super::failure::REFUSED;
 use super::pages::{self, Limit, Show};
 use super::secrets::value_in;
 use super::{Client, Failure, removing, table};
-use crate::api::dto::{PutRepo, PutStatuses, RepoPut, RepoView};
+use api::dto::{PutRepo, PutStatuses, RepoPut, RepoView};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 
 use super::client::escaped;
 use super::{Client, Failure, join};
-use crate::api::dto::{MemberView, NewToken, TokenMade, TokenRight};
 use crate::config::Config;
 use crate::server::{self, Error};
+use api::dto::{MemberView, NewToken, TokenMade, TokenRight};
 
 /// After this many, a node counts as stopped.
 const MISSED_HEARTBEATS: u64 = 5;

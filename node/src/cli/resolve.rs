@@ -1,6 +1,4 @@
 //! Finds the run or job that a reference names. A full id needs no request.
-//!
-//! Must not depend on what commands do with the result.
 
 use domain::{JobId, RunId};
 
@@ -8,9 +6,9 @@ use super::client::escaped;
 use super::reference::{self, JobName, Reference, RunName};
 use super::target::{Target, standing};
 use super::{Client, Failure, runs, table};
-use crate::api::dto::{JobView, RunView};
-use crate::api::page::Page;
-use crate::api::{Code, Problem};
+use api::dto::{JobView, RunView};
+use api::page::Page;
+use api::{Code, Problem};
 
 /// Most candidates to list in an error.
 const MAX_CANDIDATES: usize = 10;

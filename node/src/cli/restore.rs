@@ -4,20 +4,20 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use actors::secrets::kept;
 use domain::ClusterState;
 use domain::settings::{RETENTION_HOURS, Value};
+use expansion::job_secrets::kept;
 use raft_store::NodeAddress;
 use raft_store::backup::{Backup, BackupError};
+use secrets::Vault;
 use serde_json::json;
-use vault::Vault;
 
 use super::backup::{fields, view};
 use super::{Failure, join, lost_output, reseed, table};
-use crate::api::dto::LostOutputView;
-use crate::backup::{Beside, surviving, unpack};
 use crate::config::Config;
 use crate::server::{self, Error};
+use api::archive::{Beside, surviving, unpack};
+use api::dto::LostOutputView;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -72,7 +72,7 @@ pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     warn(&lost, &sealed);
     let node = Backup::claim(data)?;
     let files = unpack(&backup, &complete, data).map_err(in_data)?;
-    let made = backup.restore(data, (node, me), crate::api::now(), |digest| files.contains(digest)).await?;
+    let made = backup.restore(data, (node, me), api::now(), |digest| files.contains(digest)).await?;
     if json {
         all["node"] = json!(node.to_string());
         all["new_cluster"] = json!(made.cluster.to_string());

@@ -16,8 +16,8 @@ use super::reference::{Reference, RunName};
 use super::resolve::{self, RUN_HELP, TargetArgs};
 use super::target::Target;
 use super::{Client, Failure, span, table, watch};
-use crate::api::Problem;
-use crate::api::dto::{JobView, RunMade, RunView};
+use api::Problem;
+use api::dto::{JobView, RunMade, RunView};
 pub use list::{List, list};
 pub use show::annotation_row;
 

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::client::escaped;
 use super::repos::at;
 use super::{Client, Failure, table};
-use crate::api::dto::{MAX_SECRET_BYTES, PutSecret, SecretLimitsView, SecretNames};
+use api::dto::{MAX_SECRET_BYTES, PutSecret, SecretLimitsView, SecretNames};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

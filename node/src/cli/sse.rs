@@ -1,6 +1,4 @@
 //! Parses server-sent events from a stream of bytes (WHATWG HTML, "Server-sent events").
-//!
-//! Must not depend on connections or on what events mean.
 
 use std::borrow::Cow;
 use std::io::BufRead as _;

@@ -5,8 +5,8 @@ use serde::de::DeserializeOwned;
 
 use super::client::escaped;
 use super::{Client, Failure};
-use crate::api::Code;
-use crate::api::dto::{NodeStorageView, StorageView};
+use api::Code;
+use api::dto::{NodeStorageView, StorageView};
 
 /// One line about all blobs.
 pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> {

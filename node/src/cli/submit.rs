@@ -11,8 +11,8 @@ use super::events::Events;
 use super::follow::{Patience, to_stderr};
 use super::span::short_seconds;
 use super::{Client, Failure, logs, runs, table, text};
-use crate::api::Problem;
-use crate::api::dto::{RunMade, Submit};
+use api::Problem;
+use api::dto::{RunMade, Submit};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use comfy_table::presets::NOTHING;
-use pages::text::relative;
+use common::text::relative;
 use serde::Serialize;
 
 use super::{Failure, colour};

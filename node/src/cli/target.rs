@@ -3,7 +3,7 @@
 use domain::{AttemptId, JobId, RunId};
 
 use super::{Failure, resolve};
-use crate::api::dto::{JobView, RunView};
+use api::dto::{JobView, RunView};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::pages::Show;
 use super::span::seconds;
 use super::{Client, Failure, table};
-use crate::api::dto::{NewToken, TokenMade, TokenRight, TokenView};
+use api::dto::{NewToken, TokenMade, TokenRight, TokenView};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -1,6 +1,4 @@
 //! Reads an event from a file: a forge's payload of a push or pull request, or a few fields written by hand.
-//!
-//! Must not depend on what is done with the event.
 
 use std::path::Path;
 

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::reference::Reference;
 use super::target::Target;
 use super::{Client, Failure, resolve, runs, table};
-use crate::api::dto::SignInLink;
+use api::dto::SignInLink;
 
 /// Returns the exit code.
 pub async fn run(client: &Client, target: Option<&Reference>, json: bool) -> Result<u8, Failure> {

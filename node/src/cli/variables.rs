@@ -9,8 +9,8 @@ use super::client::escaped;
 use super::repos::at;
 use super::secrets::Of;
 use super::{Client, Failure, table};
-use crate::api::dto::{PutVariable, VariableView};
-use crate::api::page::Page;
+use api::dto::{PutVariable, VariableView};
+use api::page::Page;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -1,6 +1,4 @@
 //! `troupe run watch`: follows a run until it ends, as lines or as JSON.
-//!
-//! Must not depend on how the server produces events.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -14,7 +12,7 @@ use super::live::Live;
 use super::table::{self, plain};
 use super::target::standing;
 use super::{Client, Failure, colour, runs};
-use crate::api::dto::RunView;
+use api::dto::RunView;
 
 /// Follows the run until it is finished. Returns the exit code: 1 if it did not succeed.
 pub async fn run(client: &Client, id: RunId, json: bool) -> Result<u8, Failure> {

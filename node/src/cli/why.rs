@@ -9,7 +9,7 @@ use super::resolve::TargetArgs;
 use super::submit::JobArgs;
 use super::target::Target;
 use super::{Client, Failure, jobs, runs, table};
-use crate::api::dto::{ExplanationView, PlanView, WhyView};
+use api::dto::{ExplanationView, PlanView, WhyView};
 
 #[derive(Debug, clap::Args)]
 pub struct PlanArgs {

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::lint::{self, Format};
 use super::{Client, Failure, dispatches, plan, repos, table};
-use crate::api::dto::{InputView, ScheduleView, WorkflowView};
-use crate::api::page::Page;
+use api::dto::{InputView, ScheduleView, WorkflowView};
+use api::page::Page;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

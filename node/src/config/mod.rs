@@ -1,7 +1,5 @@
 //! Configuration of a node: one TOML file, overridden by `TROUPE_SECTION__KEY` variables, checked before
 //! anything starts.
-//!
-//! Must not depend on what the values are used for.
 
 mod mail;
 mod reference;
@@ -19,13 +17,13 @@ use figment::providers::{Env, Format, Serialized};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use api::config::{Http, Queue};
 pub use mail::Mail;
 pub use reference::reference;
 pub use sections::{
-    Actions, Caches, Cluster, Executor, GithubApp, Http, Leases, Log, LogFormat, Metrics, Node, OnStop,
-    Queue, Raft, Runner, Secrets,
+    Actions, Caches, Cluster, Executor, GithubApp, Leases, Log, LogFormat, Metrics, Node, OnStop, Raft,
+    Runner, Secrets,
 };
-pub use shared::is_only_compared;
 pub use storage::{Artifacts, Storage};
 pub use traits::{Devices, Scalar};
 

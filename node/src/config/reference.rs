@@ -1,6 +1,4 @@
 //! Generates `config/reference.toml` from the types: their docs as comments, their defaults as values.
-//!
-//! Must not depend on any single key.
 
 use std::fmt::Write as _;
 

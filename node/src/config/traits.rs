@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use actors::attempt::DeviceKind;
+use attempt::DeviceKind;
 use containers::Device;
 use domain::NodeTraits;
 use domain::limits::MAX_DEVICES;

@@ -1,7 +1,7 @@
 //! The accept loop of the HTTP listener: limits for connections in total and per address, timeouts for
 //! handshakes and headers, and an orderly shutdown.
 //!
-//! warp has none of these (architecture.md, section 9). Must not depend on any route.
+//! warp has none of these (architecture.md, section 9).
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -11,11 +11,11 @@ use std::time::Duration;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
-use links::HttpsCertificate;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use transport::HttpsCertificate;
 
 use super::{Routes, tls};
 use crate::config;

@@ -1,6 +1,4 @@
 //! The HTTP listener. Passes each request to the API or to the pages.
-//!
-//! Must not depend on any route.
 
 mod accept;
 pub(crate) mod tls;
@@ -16,9 +14,9 @@ use warp::http::{HeaderMap, HeaderValue, Method, Request as HttpRequest, header}
 use warp::path::FullPath;
 use warp::reply::Response;
 
-use crate::api::request::{Request, boxed};
-use crate::api::{self, Api, Problem};
-use crate::web;
+use api::request::{Request, boxed};
+use api::{self, Api, Problem};
+use web;
 
 /// The API and the pages, shared by all connections.
 #[derive(Clone)]

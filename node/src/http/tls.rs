@@ -1,17 +1,15 @@
 //! HTTPS on the HTTP address: the handshake, the answer to clients that send plain HTTP, and the metric.
-//!
-//! Must not depend on any route.
 
 use std::io;
 use std::time::UNIX_EPOCH;
 
-use links::HttpsCertificate;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use transport::HttpsCertificate;
 
-use crate::api::{Code, Problem};
+use api::{Code, Problem};
 
 const HTTPS_EXPIRY: &str = "troupe_http_certificate_expiry_timestamp_seconds";
 

@@ -1,6 +1,6 @@
 //! The stream of changes, on one node. `tests/chaos` resumes it at other nodes.
 
-use node::api::dto::names::EVENT_TYPES;
+use api::dto::names::EVENT_TYPES;
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Value, json};
 

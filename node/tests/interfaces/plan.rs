@@ -1,6 +1,4 @@
 //! What events make of a workflow file, as lines of text: one for each thing that is said of a run, a job or a step.
-//!
-//! Must not know which files these are.
 
 use std::fmt::Debug;
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{ClusterState, NodeId, Release};
-use links::{Dialer, Identity, Limits, Port, Protocol, ca};
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{
@@ -23,6 +22,7 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Identity, Limits, Port, Protocol, ca};
 
 use crate::{Result, jobs};
 

@@ -3,8 +3,6 @@
 //! `[magic 8][format u32]`, then frames `[kind u8][length u32][body]`, little endian. A part is a frame with
 //! its name, followed by frames with its bytes. The last frame is the SHA-256 of everything before it. The
 //! file can be written and checked as a stream.
-//!
-//! Must not depend on what the parts hold.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! The file system as the log and the snapshots use it. It is a trait, so that a simulated disk can lose data
 //! that was not synced.
 //!
-//! Must not depend on what is in the files. Written data is durable only after [`DiskFile::sync`]. A change
-//! of names (create, rename, remove) is durable only after [`Disk::sync_dir`] of the directory.
+//! Written data is durable only after [`DiskFile::sync`]. A change of names (create, rename, remove) is durable only after [`Disk::sync_dir`] of the directory.
 
 mod local;
 pub(crate) mod whole;

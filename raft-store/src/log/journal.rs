@@ -1,7 +1,5 @@
 //! The journal: everything the log holds, in files that are only appended to. All functions are synchronous
 //! and write only to the system's cache; only the work from [`Journal::begin_sync`] waits for the disk.
-//!
-//! Must not depend on who waits for a write.
 
 use std::collections::VecDeque;
 use std::io;

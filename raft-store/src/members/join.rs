@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use domain::{ClusterId, Command, NodeId, NodeName, Refusal, Reply};
-use links::ca::Signer;
-use links::join::Conversation;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
+use transport::ca::Signer;
+use transport::join::Conversation;
 
 use super::ticket::{Ticket, hash};
 use super::{Ask, Members, MembersError, Told};
@@ -93,8 +93,8 @@ impl Ticket {
     }
 
     async fn ask(&self, addr: &str, newcomer: &Newcomer) -> Result<Heard, String> {
-        let words = |error: links::Error| error.to_string();
-        let mut talk = links::join::dial(addr, self.fingerprint, CONVERSATION).await.map_err(words)?;
+        let words = |error: transport::Error| error.to_string();
+        let mut talk = transport::join::dial(addr, self.fingerprint, CONVERSATION).await.map_err(words)?;
         let knock = Knock {
             secret: self.secret().to_owned(),
             node: newcomer.node,
@@ -105,7 +105,7 @@ impl Ticket {
         let frame = codec::encode(&knock).map_err(|e| e.to_string())?;
         talk.send(&frame).await.map_err(words)?;
         let answer = talk.receive().await.map_err(words)?;
-        codec::decode(&answer, links::join::MAX_FRAME).map_err(|e| format!("{addr}: {e}"))
+        codec::decode(&answer, transport::join::MAX_FRAME).map_err(|e| format!("{addr}: {e}"))
     }
 }
 
@@ -134,10 +134,10 @@ impl Store {
     }
 }
 
-async fn receive(store: &Store, mut talk: Conversation) -> Result<(), links::Error> {
+async fn receive(store: &Store, mut talk: Conversation) -> Result<(), transport::Error> {
     let frame = talk.receive().await?;
     let remote = talk.remote();
-    let heard = match codec::decode::<Knock>(&frame, links::join::MAX_FRAME) {
+    let heard = match codec::decode::<Knock>(&frame, transport::join::MAX_FRAME) {
         Ok(knock) => answer(store, &knock).await,
         Err(error) => Heard::Refused(error.to_string()),
     };
@@ -171,7 +171,7 @@ async fn answer(store: &Store, knock: &Knock) -> Heard {
     }
     // Check before the node is admitted: a request that nobody can sign would leave behind a member that
     // never comes.
-    if let Err(error) = links::ca::check_request(&knock.csr_pem) {
+    if let Err(error) = transport::ca::check_request(&knock.csr_pem) {
         return Heard::Refused(error.to_string());
     }
     let request = Sha256::digest(&knock.csr_pem).into();
@@ -258,8 +258,11 @@ impl Members {
             return Err(refused(format!("node {node} was not admitted with this request")));
         }
         let admission = admitted().ok_or_else(|| refused(format!("node {node} was removed")))?;
-        let name =
-            admission.name.as_str().parse().map_err(|e: links::InvalidPeerName| refused(e.to_string()))?;
+        let name = admission
+            .name
+            .as_str()
+            .parse()
+            .map_err(|e: transport::InvalidPeerName| refused(e.to_string()))?;
         let certificate = signer.sign(csr_pem, &name, DAYS).map_err(|e| refused(e.to_string()))?;
         Ok((certificate, signer.bundle().to_owned()))
     }

@@ -1,6 +1,4 @@
 //! Carries out what the rules ask for while this node leads: one change at a time, then a new decision.
-//!
-//! Must not depend on why a change is due: `rules` decides that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! Who belongs to the cluster and who votes: the leader's manager, requests from people, the orderly stop of
 //! a leader, and how a node learns that it was removed.
 //!
-//! Raft's membership is changed only here, one change at a time. Must not depend on HTTP or on how
-//! certificates are made.
+//! Raft's membership is changed only here, one change at a time.
 
 mod agreement;
 mod book;
@@ -24,13 +23,13 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use domain::NodeId;
-use links::ca::Signer;
 use openraft::alias::{LogIdOf, StoredMembershipOf};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use transport::ca::Signer;
 
 pub(crate) use book::Book;
 pub use join::{JoinError, Newcomer, Papers};

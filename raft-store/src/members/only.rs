@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use domain::NodeName;
-use links::{Hold, Link, PeerName};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use transport::{Hold, Link, PeerName};
 
 use super::Members;
 use crate::store::{Store, upgrade};

@@ -1,7 +1,7 @@
 //! Decides which change of the members is due next. Pure: the input is what the leader sees, the output is
 //! one change.
 //!
-//! Must not depend on clocks, links, or how a change is carried out. See docs/adr/0010.
+//! See docs/adr/0010.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

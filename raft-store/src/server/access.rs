@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use domain::{ClusterState, Command, NodeId, Right, RunId, TokenId};
-use links::{Dialer, Identity, Protocol, ca};
 use tokio::io::AsyncReadExt;
+use transport::{Dialer, Identity, Protocol, ca};
 
 use super::alone::{Alone, ME, Result, caller, identity, register, report};
 use super::*;
@@ -193,7 +193,7 @@ async fn a_removed_node_is_told_so_and_nothing_else() -> Result {
 async fn actors_receive_links_of_present_members_only() -> Result {
     let dir = tempfile::tempdir()?;
     let (mut node, _) = cluster(dir.path()).await?;
-    let dial = async |name: &str| -> Result<links::Link> {
+    let dial = async |name: &str| -> Result<transport::Link> {
         let (ca, out) = (dir.path().join("ca"), dir.path().join(format!("{name}-of-actors")));
         let dialer = Dialer::new(Identity::load(ca::issue(&ca, &out, &name.parse()?, 1)?)?);
         Ok(dialer.dial(&node.addr, Protocol::Actors, None, PATIENCE).await?)

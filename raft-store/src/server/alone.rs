@@ -7,10 +7,10 @@ use domain::{
     AttemptId, AttemptReport, BootId, Capacity, Command, Fence, JobId, NodeFacts, NodeId, Progress,
     Resources, RunId, Timestamp, TokenId,
 };
-use links::{Dialer, Identity, Limits, Link, Port, Protocol, ca};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Identity, Limits, Link, Port, Protocol, ca};
 
 use super::PATIENCE;
 use crate::clock::SystemClock;

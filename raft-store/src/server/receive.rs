@@ -3,8 +3,6 @@
 //!
 //! The bytes of a snapshot depend only on its log index. If two nodes differ all the same, the checksum over
 //! the whole file does not match and the next transfer starts again.
-//!
-//! Must not depend on what is in a snapshot.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{ClusterState, Command, NodeId, TokenId};
-use links::{Dialer, Files, Identity, Limits, Port, Protocol, ca};
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
 use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use transport::{Dialer, Files, Identity, Limits, Port, Protocol, ca};
 
 pub type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

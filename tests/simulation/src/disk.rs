@@ -2,7 +2,7 @@
 //! kept at random.
 //!
 //! Data is lost in units of sectors. Changes of names (create, rename, remove) are lost one by one. A sync
-//! covers what was written before it started. Must not depend on what is written.
+//! covers what was written before it started.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

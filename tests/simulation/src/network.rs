@@ -2,7 +2,7 @@
 //! streams.
 //!
 //! As with TCP, data is never lost: while a connection is cut, it waits. A stream ends when it is reset or
-//! one of its ends dies. Must not depend on the content. Times are milliseconds of true time.
+//! one of its ends dies. Times are milliseconds of true time.
 
 mod stream;
 

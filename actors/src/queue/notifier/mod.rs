@@ -1,7 +1,7 @@
 //! Sends the pending notifications while this node leads.
 //!
-//! A message leaves the state only after its receiver has answered, so it arrives at least once. No rule waits
-//! for another. Must not depend on what a message says, or on how it is sent.
+//! A message leaves the state only after its receiver has answered, so it arrives at least once. No rule
+//! waits for another.
 
 mod lane;
 
@@ -21,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::lane::Lane;
 use super::Shared;
-use crate::clock;
 use crate::metrics::{NOTIFICATIONS_OLDEST, NOTIFICATIONS_PENDING, NOTIFICATIONS_SENT, age_seconds};
+use expansion::clock;
 
 /// Replaces [`NOTIFICATION_MILLIS`] for a mail that some addresses already have, because their next mails wait
 /// behind it. Long enough for greylisting.

@@ -1,6 +1,4 @@
 //! Builds the commit status of a run or a job from the state at that moment. Pure.
-//!
-//! Must not depend on how it is sent, or on any opened secret.
 
 use domain::{
     ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, Run, RunId, Sealed,
@@ -9,7 +7,7 @@ use domain::{
 use forge::Forge;
 use forge::status::State;
 
-use crate::contexts::urls::name_at_forge;
+use expansion::contexts::urls::name_at_forge;
 
 /// A commit status and its destination. The token is still sealed.
 #[derive(Debug, Clone, PartialEq, Eq)]

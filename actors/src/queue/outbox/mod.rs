@@ -2,7 +2,7 @@
 //!
 //! Delivers at least once, and the last state wins. A status is read from the state when it is sent, and its
 //! notice leaves the outbox when the forge has accepted it. Nothing waits for a forge, and no forge waits for
-//! another. Must not depend on the APIs of forges.
+//! another.
 
 mod lanes;
 mod message;
@@ -24,9 +24,9 @@ use self::lanes::{Failure, Lanes, Waiting};
 use self::message::Message;
 use super::Shared;
 use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
-use crate::post::{Answer, Post};
+use attempt::post::{Answer, Post};
 use faults::Point;
-use vault::Purpose;
+use secrets::Purpose;
 
 /// Maximum number of obsolete notices removed in one round.
 const DROPPED: usize = 64;

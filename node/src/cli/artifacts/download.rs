@@ -15,10 +15,10 @@ use sha2::{Digest, Sha256};
 use storage::artifacts::{Cutter, next_in_zip};
 use tempfile::NamedTempFile;
 
-use crate::api::Problem;
-use crate::api::dto::ArtifactView;
 use crate::cli::client::escaped;
 use crate::cli::{Client, Failure, target};
+use api::Problem;
+use api::dto::ArtifactView;
 
 const ZIP: &str = "/artifacts.zip";
 

@@ -1,6 +1,4 @@
 //! Compares two kinds of work in alternating rounds, so that other load on the machine affects both.
-//!
-//! Must not depend on what is compared.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,4 @@
 //! The baseline for durable writes: appends records to a file and syncs each before the next.
-//!
-//! Must not depend on what is compared with it.
 
 use std::fs::File;
 use std::io::Write as _;

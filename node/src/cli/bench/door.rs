@@ -1,7 +1,5 @@
 //! How a bench submits jobs: over the HTTP API, or over the cluster's links like a node that forwards. Both
 //! take the same token.
-//!
-//! Must not depend on clients, stages or figures.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,8 +11,8 @@ use sha2::{Digest, Sha256};
 
 use super::super::{Client, Failure};
 use super::work::Keyed;
-use crate::api::dto::RunMade;
-use crate::api::{Code, Problem};
+use api::dto::RunMade;
+use api::{Code, Problem};
 
 /// Wait after a refusal without Retry-After.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -45,8 +43,8 @@ impl Links {
     /// Opens the links with this token. Fails if the certificates cannot be used.
     pub fn open(&self, token: &str) -> Result<raft_store::Client, Failure> {
         let (ca, cert, key) = (self.ca.clone(), self.cert.clone(), self.key.clone());
-        let identity = links::Identity::load(links::Files { ca, cert, key })?;
-        let dialer = links::Dialer::new(identity);
+        let identity = transport::Identity::load(transport::Files { ca, cert, key })?;
+        let dialer = transport::Dialer::new(identity);
         let options = raft_store::ClientOptions {
             transport: std::sync::Arc::new(dialer),
             nodes: self.nodes.clone(),
@@ -147,7 +145,7 @@ impl Door {
 }
 
 async fn over_links(client: &raft_store::Client, keyed: &Keyed) -> Result<RunId, Refused> {
-    let run = NewRun { id: RunId::from_parts(crate::api::now(), rand::random()), ..(*keyed.run).clone() };
+    let run = NewRun { id: RunId::from_parts(api::now(), rand::random()), ..(*keyed.run).clone() };
     let command = Command::SubmitRun {
         digest: Sha256::digest(keyed.body.as_bytes()).into(),
         key: keyed.key.clone(),

@@ -1,6 +1,4 @@
 //! `troupe bench failover`: measures how long a cluster accepts no submits while the leader changes.
-//!
-//! Must not depend on how the leader is taken away: commands from the options do that.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

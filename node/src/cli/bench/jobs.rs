@@ -1,6 +1,4 @@
 //! `troupe bench jobs`: compares whole jobs with `docker run --rm IMAGE true`, in alternating rounds.
-//!
-//! Must not depend on how either is run.
 
 use std::time::Duration;
 
@@ -14,8 +12,8 @@ use super::docker;
 use super::figures::{Latencies, Summary, per_second, ratio, shown};
 use super::options::{List, list};
 use super::phases::{self, Ran};
-use crate::api::dto::{NodeView, Submit};
-use crate::api::page::Page;
+use api::dto::{NodeView, Submit};
+use api::page::Page;
 
 const MOST_AT_ONCE: usize = 64;
 /// Number of failures to print with their reasons. All are counted.

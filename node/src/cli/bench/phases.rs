@@ -13,7 +13,7 @@ use super::super::follow::Patience;
 use super::super::table::now;
 use super::super::target::{attempt, path};
 use super::super::{Client, Failure};
-use crate::api::dto::{AttemptView, JobView, RunMade, Submit};
+use api::dto::{AttemptView, JobView, RunMade, Submit};
 
 /// The names of the phases, in order.
 pub const NAMES: [&str; 7] = [
@@ -95,7 +95,7 @@ fn between(ran: &Ran, attempt: &AttemptView) -> [Option<Duration>; NAMES.len()] 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::dto::StepView;
+    use api::dto::StepView;
 
     #[test]
     fn phases_follow_each_other_from_sent_to_seen() {

@@ -1,7 +1,5 @@
 //! `troupe bench submit`: measures stages of submits. Each stage has an fdatasync baseline before and after
 //! it, and its runs are cancelled at the end.
-//!
-//! Must not depend on how a submit is sent or a histogram is read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -16,7 +16,7 @@ use super::super::Failure;
 use super::super::follow::{Backoff, Patience};
 use super::door::Door;
 use super::work::Keyed;
-use crate::api::{Code, Problem};
+use api::{Code, Problem};
 
 /// Number of cancels at once. Over HTTP this stays far below a node's connection limit.
 const AT_ONCE: usize = 64;

@@ -1,7 +1,5 @@
 //! The jobs that a bench submits. Their specification is as long as the baseline's records, and no node has
 //! their label.
-//!
-//! Must not depend on how they are sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +8,7 @@ use domain::NewRun;
 
 use super::super::Failure;
 use super::disk::RECORD_BYTES;
-use crate::api::dto::Submit;
+use api::dto::Submit;
 
 #[derive(Debug, Clone)]
 pub struct Work {
@@ -49,9 +47,9 @@ impl Work {
         };
         let spec_bytes = |run: &NewRun| run.specs.iter().map(|spec| spec.0.len()).sum::<usize>();
         // Strings longer than 250 bytes need two more bytes for their length.
-        let missing = RECORD_BYTES.saturating_sub(spec_bytes(&crate::api::new_run(job.clone())?) + 2);
+        let missing = RECORD_BYTES.saturating_sub(spec_bytes(&api::new_run(job.clone())?) + 2);
         job.script.push_str(&"x".repeat(missing));
-        let run = crate::api::new_run(job.clone())?;
+        let run = api::new_run(job.clone())?;
         debug_assert_eq!(spec_bytes(&run), RECORD_BYTES);
         let body = serde_json::to_string(&job).map_err(std::io::Error::from)?;
         Ok(Self { body: body.into(), run: Arc::new(run), prefix: prefix.into() })

@@ -1,6 +1,4 @@
 //! Reads or follows the output of one attempt. Each byte is written once, even if connections break.
-//!
-//! Must not depend on jobs: the caller decides what follows an attempt.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -17,7 +15,7 @@ use super::super::sse::{Event, Parser};
 use super::super::{Client, Failure, table, target};
 use super::part::Part;
 use super::sink::Sink;
-use crate::api::dto::{AttemptView, StepEvent};
+use api::dto::{AttemptView, StepEvent};
 
 /// Reads the output of attempts and writes it to a sink.
 pub struct Reader {

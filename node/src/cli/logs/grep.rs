@@ -1,4 +1,4 @@
-//! Passes on only the lines that match a pattern. Must not depend on where output comes from.
+//! Passes on only the lines that match a pattern.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -62,7 +62,7 @@ impl Sink for Grep {
         self.now.set(Some(at));
     }
 
-    fn step(&self, _: AttemptId, _: &crate::api::dto::StepEvent) -> Result<(), Failure> {
+    fn step(&self, _: AttemptId, _: &api::dto::StepEvent) -> Result<(), Failure> {
         self.end()
     }
 

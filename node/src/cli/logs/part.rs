@@ -81,7 +81,7 @@ fn time<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::logs::text::timestamp;
+    use api::logs::text::timestamp;
 
     #[test]
     fn since_takes_ages_and_times() {

@@ -1,6 +1,6 @@
 //! Makes the output of jobs safe for a terminal: keeps colours and removes everything else that controls it.
 //!
-//! Must not depend on where output comes from. Only for terminals: files and pipes get every byte unchanged.
+//! Only for terminals: files and pipes get every byte unchanged.
 
 use super::super::table::steers;
 

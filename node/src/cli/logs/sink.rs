@@ -1,6 +1,4 @@
 //! Where output goes: unchanged, made safe for a terminal, or as JSON.
-//!
-//! Must not depend on where output comes from.
 
 use std::cell::{Cell, RefCell};
 use std::io::{IsTerminal as _, Write as _};
@@ -13,8 +11,8 @@ use serde_json::json;
 
 use super::super::{Failure, table};
 use super::screen::Screen;
-use crate::api::dto::StepEvent;
-use crate::api::logs::text::{Stamps, timestamp};
+use api::dto::StepEvent;
+use api::logs::text::{Stamps, timestamp};
 
 /// Receives the output of attempts, in order.
 pub trait Sink {

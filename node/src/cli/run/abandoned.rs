@@ -1,6 +1,6 @@
 //! Creates the directory of a run, and removes what killed runs left behind.
 //!
-//! A directory is locked while its run lives. Must not depend on what a run does.
+//! A directory is locked while its run lives.
 
 use std::fs::{File, Permissions};
 use std::io;

@@ -1,6 +1,4 @@
 //! Copies the artifacts of a local run into a folder, before the run's own directory is removed.
-//!
-//! Must not depend on how artifacts are stored.
 
 use std::path::Path;
 
@@ -8,7 +6,7 @@ use domain::{AttemptId, RunId};
 
 use super::super::target::Target;
 use super::super::{Client, Failure, artifacts, table};
-use crate::api::dto::{ArtifactView, RunView};
+use api::dto::{ArtifactView, RunView};
 
 /// Copies all artifacts: those with a name to `DIR/NAME/PATH`, as a download does, the others to
 /// `DIR/JOB/PATH`. Overwrites existing files.

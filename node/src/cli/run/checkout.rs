@@ -1,6 +1,4 @@
 //! Finds the git checkout around a workflow file: its directory, commit, branch and name.
-//!
-//! Must not depend on what it is used for.
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,4 @@
 //! Follows all jobs of a local run at once until it is finished. An interrupt cancels the run.
-//!
-//! Must not depend on how the run was created.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -21,7 +19,7 @@ use super::super::{Client, Failure, table};
 use super::lines::{Lines, To};
 use super::machine::Access;
 use super::room;
-use crate::api::dto::{JobView, RunView};
+use api::dto::{JobView, RunView};
 
 pub struct Ended {
     /// The finished run.

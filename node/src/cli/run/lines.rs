@@ -1,7 +1,5 @@
 //! Prints the output of several jobs on one stream: complete lines, each after its job's name, with the steps
 //! between them.
-//!
-//! Must not depend on where output comes from.
 
 use std::cell::{Cell, RefCell};
 use std::io::{IsTerminal as _, Write};
@@ -11,7 +9,7 @@ use domain::{Action, AttemptId, StepSpec};
 use super::super::logs::screen::Screen;
 use super::super::logs::sink::Sink;
 use super::super::{Failure, colour, table};
-use crate::api::dto::StepEvent;
+use api::dto::StepEvent;
 
 /// Longer lines are written in parts.
 const MAX_LINE: usize = 64 * 1024;

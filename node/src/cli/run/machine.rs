@@ -1,6 +1,6 @@
 //! Runs a cluster of one normal node in this process, with a temporary directory.
 //!
-//! Removes its containers, networks and volumes at the end. Must not depend on workflows.
+//! Removes its containers, networks and volumes at the end.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use containers::DockerExecutor;
 use domain::{NodeId, Release};
 use raft_store::Store;
 use raft_store::disk::LocalDisk;
+use safe_fs::remove_tree;
 use tokio::time::Instant;
-use trees::remove_tree;
 
 use super::super::{Client, Failure, table};
 use super::abandoned;
@@ -229,9 +229,9 @@ fn engine(node: NodeId, executor: &config::Executor) -> Result<Option<DockerExec
 
 /// Changes the configuration to that of a cluster of one in this directory.
 fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure> {
-    let name = NAME.parse::<links::PeerName>().map_err(links::Error::from)?;
-    links::ca::init(dir)?;
-    let files = links::ca::issue(dir, dir, &name, 1)?;
+    let name = NAME.parse::<transport::PeerName>().map_err(transport::Error::from)?;
+    transport::ca::init(dir)?;
+    let files = transport::ca::issue(dir, dir, &name, 1)?;
     let key = dir.join("secrets.key");
     std::fs::write(&key, hex::encode(rand::random::<[u8; 32]>()))?;
     config.node.name = NAME.to_owned();

@@ -1,7 +1,7 @@
 //! `troupe workflow run`: runs a workflow on this machine's Docker, without a cluster.
 //!
 //! It starts a cluster of one node in this process, just for this run, so that steps, services, caches and
-//! masks work as on any node. Must not depend on how they work.
+//! masks work as on any node.
 
 mod abandoned;
 mod artifacts;
@@ -31,8 +31,8 @@ use super::lint::{self, Format};
 use super::repos::at;
 use super::submit::bytes_of;
 use super::{Failure, dispatches, plan, runs, table};
-use crate::api::dto::{PutRepo, PutSecret, PutVariable, RunView};
 use crate::config::Config;
+use api::dto::{PutRepo, PutSecret, PutVariable, RunView};
 use checkout::Checkout;
 use follow::Ended;
 use lines::To;

@@ -1,12 +1,10 @@
 //! The event that a local run is for: one from a file, a dispatch, or a push of what is checked out.
-//!
-//! Must not depend on how the run is created.
 
 use std::path::Path;
 
 use domain::{Event, EventKind};
+use git::check_ref;
 use serde_json::{Map, Value, json};
-use sources::check_ref;
 use workflow::model::Workflow;
 
 use super::super::{Failure, told};

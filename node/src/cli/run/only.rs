@@ -1,7 +1,7 @@
 //! Reduces a workflow file to one job and the jobs that it needs. The lines of other jobs become empty, so
 //! that line numbers in messages stay right.
 //!
-//! Pure. Must not depend on what else the file holds.
+//! Pure.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,6 @@
 //! Serves one repository over the git protocol, only on this machine, and only under a random name.
 //!
 //! See git's gitprotocol-pack: the client sends one line with its request, then talks to `git upload-pack`.
-//! Must not depend on what is in the repository.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

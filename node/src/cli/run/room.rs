@@ -1,6 +1,6 @@
 //! Finds the jobs that this machine can never run.
 //!
-//! Pure. Must not depend on when jobs are placed.
+//! Pure.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,4 @@
 //! Collects the secrets of a local run from options, the environment and a file.
-//!
-//! Must not depend on where they go.
 
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 //! ignored.
 //!
 //! New objects go into a separate bare repository, which borrows the checkout's objects. The checkout's
-//! index, refs, stash and objects do not change. Must not depend on who fetches it.
+//! index, refs, stash and objects do not change.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

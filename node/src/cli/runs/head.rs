@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::super::git::Git;
 use super::super::{Client, Failure, resolve, table};
-use crate::api::dto::RunView;
-use crate::api::page;
+use api::dto::RunView;
+use api::page;
 
 const POLL: Duration = Duration::from_millis(500);
 /// A commit that was built on another branch may never be built on this one.

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use super::super::pages::{self, Limit, Show};
 use super::super::{Client, Failure, table};
 use super::{branch, label, standing};
-use crate::api::dto::RunView;
+use api::dto::RunView;
 
 /// Longest title to show on a terminal, in characters.
 const MAX_TITLE: usize = 40;

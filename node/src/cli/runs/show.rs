@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::super::nodes::Names;
 use super::super::{Client, Failure, jobs, table};
 use super::{exit_code, short_commit, suggest_next};
-use crate::api::dto::{ActionView, AnnotationView, AttemptView, RunView};
-use crate::api::page::Page;
+use api::dto::{ActionView, AnnotationView, AttemptView, RunView};
+use api::page::Page;
 
 /// Returns the exit code.
 pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result<u8, Failure> {

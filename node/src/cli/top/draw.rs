@@ -11,7 +11,7 @@ use super::super::nodes::{self, Names};
 use super::super::{colour, jobs, runs, table};
 use super::snapshot::Snapshot;
 use super::view::{Pane, View, run_id};
-use crate::api::dto::{JobView, NodeView, RunView};
+use api::dto::{JobView, NodeView, RunView};
 
 /// With fewer lines for the panes, only the one with the focus is drawn.
 const MIN_LINES_FOR_ALL: u16 = 14;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::super::{Client, Failure, table};
-use crate::api::Code;
-use crate::api::dto::{JobView, MemberRole, MemberView, NodeView, QueueView, RunView};
-use crate::api::page::Page;
+use api::Code;
+use api::dto::{JobView, MemberRole, MemberView, NodeView, QueueView, RunView};
+use api::page::Page;
 
 /// Most entries to fetch of each list.
 const LIMIT: usize = 100;

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::super::samples::{job, run};
 use super::view::Pane;
 use super::{Next, Snapshot, View, draw};
-use crate::api::dto::{JobView, RunView};
+use api::dto::{JobView, RunView};
 
 fn snapshot() -> Snapshot {
     let node = |name: &str, busy: u16, slots: u16, lost: bool| {

@@ -4,7 +4,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::widgets::TableState;
 
 use super::snapshot::Snapshot;
-use crate::api::dto::RunView;
+use api::dto::RunView;
 
 /// Rows to move for Page Up and Page Down.
 const PAGE: isize = 10;

@@ -3,7 +3,7 @@
 
 use domain::TokenId;
 use domain::limits::MAX_ADDRESS_BYTES;
-use links::ca;
+use transport::ca;
 
 use super::*;
 use crate::server::alone::{Alone, Result};
@@ -31,9 +31,9 @@ fn newcomer(node: u64, name: &str) -> Result<Newcomer> {
 
 /// Sends the bytes of one frame as they are.
 async fn say(alone: &Alone, frame: &[u8]) -> Result<Heard> {
-    let mut talk = links::join::dial(&alone.addr, alone.mine.ca_fingerprint(), PATIENCE).await?;
+    let mut talk = transport::join::dial(&alone.addr, alone.mine.ca_fingerprint(), PATIENCE).await?;
     talk.send(frame).await?;
-    Ok(codec::decode(&talk.receive().await?, links::join::MAX_FRAME)?)
+    Ok(codec::decode(&talk.receive().await?, transport::join::MAX_FRAME)?)
 }
 
 #[tokio::test]

@@ -1,0 +1,3 @@
+//! Small helpers without side effects, for every crate.
+
+pub mod text;
