@@ -7,7 +7,7 @@
 
 /// The newest version of the format that this build reads and writes.
 pub use domain::FORMAT as VERSION;
-use domain::{FIRST_FORMAT, in_version, write_format};
+use domain::{ClusterState, FIRST_FORMAT, JobId, in_version, limits, write_format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -127,6 +127,12 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, Erro
         0 => Ok(value),
         left => Err(Error::Trailing { what, left }),
     }
+}
+
+/// Decodes the specification of a job, whose [`domain::JobForm`] says which type it has. None if the state has no
+/// such job.
+pub fn job_spec<T: DeserializeOwned>(state: &ClusterState, job: JobId) -> Result<Option<T>, Error> {
+    state.specs.get(&job).map(|spec| decode(&spec.0, limits::MAX_SPEC_BYTES)).transpose()
 }
 
 #[cfg(test)]

@@ -1,18 +1,6 @@
-//! Writes times, sizes and counts for people. Times are milliseconds since 1970.
+//! Writes times and counts for people. Times are milliseconds since 1970.
 
 use chrono::{DateTime, SecondsFormat};
-
-#[must_use]
-pub fn duration(millis: u64) -> String {
-    let seconds = millis / 1000;
-    match seconds {
-        0 => format!("{millis}ms"),
-        1..60 => format!("{seconds}s"),
-        60..3600 => format!("{}m {}s", seconds / 60, seconds % 60),
-        3600..86_400 => format!("{}h {}m", seconds / 3600, seconds / 60 % 60),
-        _ => format!("{}d {}h", seconds / 86_400, seconds / 3600 % 24),
-    }
-}
 
 /// "1 job", "2 jobs".
 #[must_use]
@@ -40,15 +28,6 @@ pub fn relative(at: u64, now: u64) -> String {
     };
     let span = count(((seconds + size / 2) / size) as usize, unit);
     if at > now { format!("in {span}") } else { format!("{span} ago") }
-}
-
-#[must_use]
-pub fn bytes(size: u64) -> String {
-    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
-    match units.into_iter().find(|(shift, _)| size >> shift > 0) {
-        Some((shift, unit)) => format!("{:.1} {unit}", size as f64 / (1_u64 << shift) as f64),
-        None => format!("{size} B"),
-    }
 }
 
 /// At most `most` characters. The last is an ellipsis if some are left out.

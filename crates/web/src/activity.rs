@@ -4,7 +4,8 @@
 use crate::html::Status;
 use crate::html::chart::{Chart, Column};
 use crate::html::widgets::card;
-use common::text::{count, duration};
+use common::duration;
+use common::text::count;
 use domain::{ClusterState, Job, Outcome, Timestamp};
 use maud::{Markup, html};
 
@@ -80,8 +81,8 @@ impl Activity {
             Chart { caption: &caption, since: self.since, unit, columns: &columns }.draw()
         };
         let finished = count(sum(|one| one.succeeded + one.failed + one.cancelled) as usize, "job");
-        let mean = duration(sum(|one| one.waited) / sum(|one| one.placed).max(1));
-        let longest = duration(self.intervals.iter().map(|one| one.longest_wait).max().unwrap_or(0));
+        let mean = duration::format(sum(|one| one.waited) / sum(|one| one.placed).max(1));
+        let longest = duration::format(self.intervals.iter().map(|one| one.longest_wait).max().unwrap_or(0));
         let body = html! {
             (chart(format!("{finished} finished, {} failed", sum(|one| one.failed)), |jobs| count(jobs as usize, "job"), outcomes))
             (chart(format!("Time in the queue: {mean} on average, {longest} at most"), duration, mean_wait))
@@ -103,7 +104,7 @@ fn outcomes(one: &Interval) -> Column {
 
 fn mean_wait(one: &Interval) -> Column {
     let mean = one.waited / one.placed.max(1);
-    Column { parts: vec![(Status::Queued, mean)], tooltip: duration(mean) }
+    Column { parts: vec![(Status::Queued, mean)], tooltip: duration::format(mean) }
 }
 
 #[cfg(test)]

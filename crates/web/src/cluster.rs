@@ -2,7 +2,8 @@
 
 use crate::html::widgets::{fact, table_card};
 use crate::html::{Page, Section, Status};
-use common::text::{bytes, duration};
+use common::duration;
+use common::size;
 use maud::{Markup, html};
 
 use super::Visit;
@@ -21,7 +22,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             (fact("Release", &cluster.release)) (fact("Term", cluster.term))
             (fact("Last applied entry", cluster.applied)) (fact("Last entry in a snapshot", cluster.snapshot))
             @if let Some(storage) = storage {
-                (fact("Logs, artifacts and caches", bytes(storage.bytes)))
+                (fact("Logs, artifacts and caches", size::format(storage.bytes)))
                 (fact("Under-replicated blobs", storage.under_replicated)) (fact("Unavailable blobs", storage.unavailable))
             }
         }
@@ -40,7 +41,7 @@ fn member_table(members: &[MemberView]) -> Markup {
                 td { (member.role.as_str()) @if member.leaving { ", leaving" } }
                 td { (member.cluster_addr) }
                 td { @if let Some(behind) = member.behind { (behind) } }
-                td { @if let Some(millis) = member.silent_ms { (duration(millis)) " ago" } }
+                td { @if let Some(millis) = member.silent_ms { (duration::format(millis)) " ago" } }
             }
         }
     };

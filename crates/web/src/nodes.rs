@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::html::widgets::{card, fact, slots, table, table_card, tags};
 use crate::html::{Page, Section, Status};
-use common::text::bytes;
+use common::size;
 use domain::{AttemptId, ClusterState, Node, NodeId, Right};
 use maud::{Markup, html};
 
@@ -47,7 +47,7 @@ pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&C
 /// The slots, CPUs and memory that jobs have reserved.
 fn load(state: &ClusterState, id: NodeId, node: &Node) -> (Markup, String, String) {
     let ((used, busy), all) = (state.used(id), node.capacity.resources);
-    let (cpus, memory) = (|millis| f64::from(millis) / 1000.0, |mib| bytes(u64::from(mib) << 20));
+    let (cpus, memory) = (|millis| f64::from(millis) / 1000.0, |mib| size::format(u64::from(mib) << 20));
     (
         slots(busy, node.capacity.slots),
         format!("{} of {}", cpus(used.cpu_millis), cpus(all.cpu_millis)),

@@ -1,7 +1,8 @@
 //! Shows runs, jobs and nodes the same way on all pages.
 
 use crate::html::{Status, widgets};
-use common::text::{duration, shorten};
+use common::duration;
+use common::text::shorten;
 use domain::{ClusterState, Job, JobId, JobState, NodeId, Outcome, Run, RunId, Timestamp};
 use maud::{Markup, html};
 
@@ -100,7 +101,7 @@ impl Visit {
 
     /// Empty before the start.
     pub(super) fn elapsed(&self, start: Timestamp, end: Timestamp) -> String {
-        if start.0 == 0 { String::new() } else { duration(self.or_now(end).saturating_sub(start.0)) }
+        if start.0 == 0 { String::new() } else { duration::format(self.or_now(end).saturating_sub(start.0)) }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::html::widgets::{card, empty, fact, table, table_card, tags};
 use crate::html::{Page, Section};
-use common::text::bytes;
+use common::size;
 use domain::{ClusterState, Repo, RepoId, RepoName, Right};
 use maud::{Markup, html};
 
@@ -109,7 +109,7 @@ fn environments(all: &List<EnvironmentView>) -> Markup {
                 td { (one.name) }
                 td { @if one.refs.is_empty() { "Any" } (tags(one.refs.iter().map(String::as_str))) }
                 td { (one.approval_in_words()) }
-                td { @if one.wait_seconds == 0 { "None" } @else { (common::text::duration(u64::from(one.wait_seconds) * 1000)) } }
+                td { @if one.wait_seconds == 0 { "None" } @else { (common::duration::format(u64::from(one.wait_seconds) * 1000)) } }
             }
         }
     };
@@ -128,7 +128,7 @@ fn caches(visit: &Visit, all: &List<CacheView>) -> Markup {
         @for cache in &all.items {
             tr {
                 td { code { (cache.key) } } td { (short_ref(&cache.scope)) }
-                td { (bytes(cache.size)) } td { (visit.time(cache.used_at)) }
+                td { (size::format(cache.size)) } td { (visit.time(cache.used_at)) }
             }
         }
         @if all.next.is_some() { tr { td.muted colspan="4" { code { "troupe cache list" } " shows the rest." } } }

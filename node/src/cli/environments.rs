@@ -96,7 +96,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 }
 
 fn wait(environment: &EnvironmentView) -> Option<String> {
-    (environment.wait_seconds > 0).then(|| common::text::duration(u64::from(environment.wait_seconds) * 1000))
+    (environment.wait_seconds > 0)
+        .then(|| common::duration::format(u64::from(environment.wait_seconds) * 1000))
 }
 
 /// Continues a sentence about its jobs.

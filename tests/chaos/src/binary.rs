@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::SystemTime;
 
-
 /// Returns `TROUPE_BIN`, or the binary built next to this test. Panics if the sources are newer than that
 /// binary, because testing an old build proves nothing.
 #[must_use]

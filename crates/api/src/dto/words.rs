@@ -2,12 +2,14 @@
 
 use std::fmt;
 
-use common::text::{bytes, count, duration, relative};
+use common::duration;
+use common::size;
+use common::text::{count, relative};
 
 use super::{ExplanationView, JobView, NodeSample, NodeView, QueueView, ScopeView};
 
 fn mebibytes(mib: u32) -> String {
-    bytes(u64::from(mib) << 20)
+    size::format(u64::from(mib) << 20)
 }
 
 fn joined(parts: impl IntoIterator<Item = String>) -> String {
@@ -75,11 +77,11 @@ impl ExplanationView {
         // `relative` rounds to hours, which would contradict the bound beside it.
         let when = match self.due_at.saturating_sub(now) {
             0..1000 => relative(self.due_at, now),
-            left => format!("in {}", duration(left)),
+            left => format!("in {}", duration::format(left)),
         };
         match self.wait_bound_seconds {
             0 => when,
-            bound => format!("{when} (wait bound: {})", duration(bound * 1000)),
+            bound => format!("{when} (wait bound: {})", duration::format(bound * 1000)),
         }
     }
 

@@ -83,7 +83,7 @@ pub fn timeline(whole: &Range<u64>, phases: &[Phase]) -> Markup {
     let offset = |at: u64| at.saturating_sub(whole.start).min(length);
     let phases = || phases.iter().filter(|phase| !phase.time.is_empty());
     let words = |phase: &Phase| {
-        format!("{} {}", phase.name, common::text::duration(phase.time.end - phase.time.start))
+        format!("{} {}", phase.name, common::duration::format(phase.time.end - phase.time.start))
     };
     let words = phases().map(words).collect::<Vec<_>>().join(", ");
     html! {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::html::widgets::{card, more, table_card};
 use crate::html::{Status, markdown};
-use common::text::bytes;
+use common::size;
 use domain::{Artifact, Job, JobId};
 use futures::TryStreamExt;
 use futures::future::join_all;
@@ -109,7 +109,7 @@ impl RunPage<'_> {
                 @let href = url(&format!("/attempts/{}/artifacts.zip", one.attempt), [("name", one.name.as_str())]);
                 tr {
                     td { a href=(href) { (if one.name.is_empty() { "Kept files" } else { &one.name }) } }
-                    td { (one.job_name) } td { (one.files) } td { (bytes(one.size)) }
+                    td { (one.job_name) } td { (one.files) } td { (size::format(one.size)) }
                     td { @if let Some(at) = one.expires_at { (self.visit.time(at)) } @else { "with the run" } }
                 }
             }
