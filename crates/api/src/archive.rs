@@ -73,11 +73,7 @@ impl Beside {
 ///
 /// # Errors
 /// Those of `out`.
-pub(crate) fn pack<W: Write>(
-    state: &ClusterState,
-    storage: &ClusterStorage,
-    out: &mut Writer<W>,
-) -> io::Result<()> {
+pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut Writer<W>) -> io::Result<()> {
     let mut packing = Packing { state, out, failures: BTreeMap::new(), missing: BTreeMap::new() };
     let made_on = |node| [Place::Node(node)];
     let mut sealed = BTreeSet::new();
@@ -186,7 +182,7 @@ impl<W: Write> Packing<'_, W> {
 }
 
 /// The logs and the complete blobs in a backup. Blocking.
-pub(crate) fn surviving(backup: &Backup) -> io::Result<Surviving> {
+pub fn surviving(backup: &Backup) -> io::Result<Surviving> {
     let (mut found, mut piece) = (Surviving::default(), vec![0; PIECE]);
     for part in &backup.contents().parts {
         if let Some(attempt) = part.name.strip_prefix(LOGS).and_then(attempt) {
@@ -205,7 +201,7 @@ pub(crate) fn surviving(backup: &Backup) -> io::Result<Surviving> {
 
 /// Adds the logs and the `complete` blobs of a backup to those in a data directory. Returns the digests of all
 /// undamaged blobs there. Blocking.
-pub(crate) fn unpack(
+pub fn unpack(
     backup: &Backup,
     complete: &BTreeSet<[u8; 32]>,
     data_dir: &Path,

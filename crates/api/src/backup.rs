@@ -60,7 +60,7 @@ async fn record(api: &Api) {
 fn write(taken: &Taken, storage: Option<&ClusterStorage>, to: Pieces) -> io::Result<()> {
     let mut writer = taken.write(BufWriter::with_capacity(PIECE, to))?;
     if let Some(storage) = storage {
-        backup::pack(taken.state(), storage, &mut writer)?;
+        archive::pack(taken.state(), storage, &mut writer)?;
     }
     writer.end()
 }

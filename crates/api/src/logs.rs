@@ -2,7 +2,7 @@
 
 mod events;
 mod steps;
-pub(crate) mod text;
+pub mod text;
 
 use std::io::ErrorKind;
 

@@ -22,7 +22,7 @@ static QUESTIONS: Semaphore = Semaphore::const_new(8);
 
 impl Api {
     /// Asks the leader which nodes get no jobs now. Empty without an answer: the state explains most waits.
-    pub(crate) async fn absences(&self) -> Absences {
+    pub async fn absences(&self) -> Absences {
         let Some(leader) = self.store.live_leader() else { return Absences::new() };
         let call = async {
             let _permit = QUESTIONS.acquire().await;
@@ -35,7 +35,7 @@ impl Api {
     }
 
     /// None if the job does not exist.
-    pub(crate) async fn why(&self, state: &Arc<ClusterState>, id: JobId) -> Result<Option<WhyView>, Problem> {
+    pub async fn why(&self, state: &Arc<ClusterState>, id: JobId) -> Result<Option<WhyView>, Problem> {
         let absences = if state.turn_of(id).is_some() { self.absences().await } else { Absences::new() };
         scan(state, move |state| WhyView::of(state, &Waits::with_absences(state, now(), absences), id)).await
     }

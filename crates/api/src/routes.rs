@@ -74,7 +74,7 @@ impl Api {
     }
 
     /// Refuses a request if this node may have missed that its token was revoked.
-    pub(crate) fn trusts_its_tokens(&self) -> Result<(), Problem> {
+    pub fn trusts_its_tokens(&self) -> Result<(), Problem> {
         if !self.health.is_leaderless_for(self.http.leaderless_reads()) {
             return Ok(());
         }
@@ -129,7 +129,7 @@ impl Api {
     }
 }
 
-pub(crate) async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
+pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
     let is_repo = |name: &str| name.parse().is_ok_and(|name| api.store.state().find_repo(&name).is_some());
     let operation = match openapi::find(&request.method, &request.segments, is_repo) {
         Ok((operation, captured)) => {

@@ -45,7 +45,7 @@ fn job_of(api: &Api, text: &str) -> Result<JobId, Problem> {
 }
 
 /// A number names the latest rerun, so this node first applies everything that is committed.
-pub(crate) async fn id_of(api: &Api, key: RunKey) -> Result<RunId, Problem> {
+pub async fn id_of(api: &Api, key: RunKey) -> Result<RunId, Problem> {
     if matches!(key, RunKey::Number(_)) {
         api.store.linearizable().await?;
     }
@@ -105,7 +105,7 @@ fn made(reply: Reply) -> Answer {
 }
 
 /// Checks a submit and converts it to a run of one job, with a new id.
-pub(crate) fn new_run(wanted: Submit) -> Result<NewRun, Problem> {
+pub fn new_run(wanted: Submit) -> Result<NewRun, Problem> {
     check(&wanted)?;
     let requirements = wanted.requirements()?.stored();
     let name = if wanted.name.is_empty() { "ad hoc".to_owned() } else { wanted.name };

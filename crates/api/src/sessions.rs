@@ -13,10 +13,10 @@ use super::{Answer, Api, Code, Problem, json, now, unexpected};
 const LINK_MILLIS: u64 = 3600 * 1000;
 
 /// A valid session or link.
-pub(crate) struct Found {
-    pub(crate) key: Digest,
-    pub(crate) session: Session,
-    pub(crate) caller: Caller,
+pub struct Found {
+    pub key: Digest,
+    pub session: Session,
+    pub caller: Caller,
 }
 
 fn xor(bytes: &[u8], pad: &[u8]) -> Vec<u8> {
@@ -24,7 +24,7 @@ fn xor(bytes: &[u8], pad: &[u8]) -> Vec<u8> {
 }
 
 /// Finds the session or link for the code that a browser has sent.
-pub(crate) fn find(state: &ClusterState, code: &str) -> Option<Found> {
+pub fn find(state: &ClusterState, code: &str) -> Option<Found> {
     let key = auth::hash(code);
     let session = state.sessions.get(&key).filter(|session| session.is_valid(now()))?.clone();
     let secret = String::from_utf8(xor(&URL_SAFE_NO_PAD.decode(code).ok()?, &session.pad)).ok()?;
@@ -33,7 +33,7 @@ pub(crate) fn find(state: &ClusterState, code: &str) -> Option<Found> {
 }
 
 /// Creates a session, or a link if `link_until` is set. Returns the code for the browser.
-pub(crate) async fn open(
+pub async fn open(
     api: &Api,
     caller: &Caller,
     link_until: Option<Timestamp>,
@@ -51,7 +51,7 @@ pub(crate) async fn open(
     done(reply?).map(|()| code)
 }
 
-pub(crate) async fn close(api: &Api, caller: &Caller, key: Digest) -> Result<(), Problem> {
+pub async fn close(api: &Api, caller: &Caller, key: Digest) -> Result<(), Problem> {
     done(api.change(caller, CloseSession { key }.into()).await?)
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn create_link(api: &Api, caller: &Caller) -> Answer {
     link(api, caller, now().plus_millis(LINK_MILLIS), None).await
 }
 
-pub(crate) async fn link(api: &Api, caller: &Caller, until: Timestamp, from: Option<Digest>) -> Answer {
+pub async fn link(api: &Api, caller: &Caller, until: Timestamp, from: Option<Digest>) -> Answer {
     let code = open(api, caller, Some(until), from).await?;
     json(StatusCode::CREATED, &SignInLink { path: format!("/sign-in/{code}"), expires_at: until.0 })
 }

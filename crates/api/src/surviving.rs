@@ -10,7 +10,7 @@ use storage::logs::LogStore;
 
 /// The output that a backup or a disk has.
 #[derive(Debug, Default)]
-pub(crate) struct Surviving {
+pub struct Surviving {
     pub blobs: BTreeSet<Digest>,
     /// Logs that are not sealed.
     pub logs: BTreeSet<AttemptId>,
@@ -18,7 +18,7 @@ pub(crate) struct Surviving {
 
 impl Surviving {
     /// Adds what a data directory has, which need not exist. Does not check the bytes. Blocking.
-    pub(crate) fn add_disk(&mut self, state: &ClusterState, data_dir: &Path) -> io::Result<()> {
+    pub fn add_disk(&mut self, state: &ClusterState, data_dir: &Path) -> io::Result<()> {
         let blobs = Blobs::new(data_dir.join("blobs"));
         let digests = state.used_blobs().map(|blob| blob.digest);
         self.blobs.extend(digests.filter(|digest| blobs.path(digest).exists()));
@@ -30,7 +30,7 @@ impl Surviving {
     }
 
     /// What is neither here nor in the bucket.
-    pub(crate) fn lost(&self, state: &ClusterState) -> LostOutput {
+    pub fn lost(&self, state: &ClusterState) -> LostOutput {
         let has_blob = |blob: Blob| {
             self.blobs.contains(&blob.digest) || state.places(&blob.digest).contains(&Place::Bucket)
         };

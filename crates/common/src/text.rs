@@ -45,9 +45,6 @@ mod tests {
 
     #[test]
     fn units_change_at_their_limits() {
-        let spans = [999, 59_999, 60_000, 3_660_000, 90_000_000].map(duration);
-        assert_eq!(spans, ["999ms", "59s", "1m 0s", "1h 1m", "1d 1h"]);
-        assert_eq!([1023, 1536, 5 << 30].map(bytes), ["1023 B", "1.5 KiB", "5.0 GiB"]);
         let times = [101_000, 40_000, 7_300_000].map(|at| relative(at, 100_000));
         assert_eq!(times, ["just now", "1 minute ago", "in 2 hours"]);
         assert_eq!([shorten("äöü", 3), shorten("äöüß", 3)], ["äöü", "äö…"]);

@@ -85,7 +85,7 @@ impl Activity {
         let longest = duration::format(self.intervals.iter().map(|one| one.longest_wait).max().unwrap_or(0));
         let body = html! {
             (chart(format!("{finished} finished, {} failed", sum(|one| one.failed)), |jobs| count(jobs as usize, "job"), outcomes))
-            (chart(format!("Time in the queue: {mean} on average, {longest} at most"), duration, mean_wait))
+            (chart(format!("Time in the queue: {mean} on average, {longest} at most"), duration::format, mean_wait))
         };
         card(self.title, body)
     }

@@ -73,7 +73,7 @@ pub struct NodeView {
 }
 
 impl NodeView {
-    pub(crate) fn of(state: &ClusterState, id: NodeId, node: &Node, condition: Option<&Condition>) -> Self {
+    pub fn of(state: &ClusterState, id: NodeId, node: &Node, condition: Option<&Condition>) -> Self {
         let (traits, used) = (state.traits_of(id), state.tally.used(id));
         Self {
             id: id.to_string(),

@@ -26,11 +26,11 @@ fn of_limit(used: Option<u32>, limit: Option<u32>) -> String {
 }
 
 impl QueueView {
-    pub(crate) const SCOPE_COLUMNS: [&str; 7] =
+    pub const SCOPE_COLUMNS: [&str; 7] =
         ["Scope", "Weight", "Fair share", "Usage", "Jobs at once", "Starts per minute", "Open jobs"];
 
     /// The cells for [`Self::SCOPE_COLUMNS`]. Shares without open jobs lend their part to the others.
-    pub(crate) fn scope_rows(&self) -> impl Iterator<Item = Vec<String>> {
+    pub fn scope_rows(&self) -> impl Iterator<Item = Vec<String>> {
         let claim = |scope: &ScopeView| scope.weight.filter(|_| scope.open > Some(0)).map(u64::from);
         let usage = |scope: &ScopeView| scope.weight.map(|_| scope.usage);
         let percent = |part: Option<u64>, whole: u64| {
@@ -52,11 +52,11 @@ impl QueueView {
         })
     }
 
-    pub(crate) fn aging(&self) -> String {
+    pub fn aging(&self) -> String {
         format!("1 point of priority per {}", count(self.aging_seconds as usize, "second"))
     }
 
-    pub(crate) fn preemptions(&self) -> String {
+    pub fn preemptions(&self) -> String {
         match self.preemptions_per_hour {
             0 => "off".to_owned(),
             budget => format!("{} of {budget} in the last hour", self.recent_preemptions),
@@ -65,15 +65,15 @@ impl QueueView {
 }
 
 impl ExplanationView {
-    pub(crate) const ABOUT_DUE: &str =
+    pub const ABOUT_DUE: &str =
         "Due is not a start time: from then on, new jobs of its share rank behind this one.";
 
-    pub(crate) fn share_in_words(&self) -> String {
+    pub fn share_in_words(&self) -> String {
         let ScopeView { title, weight, active, .. } = &self.share;
         format!("{title}, weight {}, {} on nodes", weight.unwrap_or(1), count(*active as usize, "job"))
     }
 
-    pub(crate) fn due_in_words(&self, now: u64) -> String {
+    pub fn due_in_words(&self, now: u64) -> String {
         // `relative` rounds to hours, which would contradict the bound beside it.
         let when = match self.due_at.saturating_sub(now) {
             0..1000 => relative(self.due_at, now),
@@ -86,7 +86,7 @@ impl ExplanationView {
     }
 
     /// All nodes with what is true of each, the closest to taking the job first.
-    pub(crate) fn verdicts(&self) -> impl Iterator<Item = (&NodeSample, &str)> {
+    pub fn verdicts(&self) -> impl Iterator<Item = (&NodeSample, &str)> {
         let fitting = (self.fitting.count > 0).then_some((&self.fitting, "it has room for the job"));
         fitting.into_iter().chain(self.rejected.iter().map(|group| (&group.nodes, group.reason.as_str())))
     }
@@ -104,7 +104,7 @@ impl fmt::Display for NodeSample {
 
 impl JobView {
     /// What the job asks of its node, as names and values. Leaves out what it does not use.
-    pub(crate) fn placement_facts(&self) -> impl Iterator<Item = (&'static str, String)> {
+    pub fn placement_facts(&self) -> impl Iterator<Item = (&'static str, String)> {
         let asked = &self.requirements;
         let idle = if asked.idle_cpus { " and idle ones" } else { "" };
         let cpus = format!("{} CPU{idle}", f64::from(asked.cpu_millis) / 1000.0);
@@ -132,12 +132,12 @@ impl JobView {
 }
 
 impl NodeView {
-    pub(crate) fn reserved_disk(&self) -> String {
+    pub fn reserved_disk(&self) -> String {
         format!("{} of {}", mebibytes(self.reserved_disk_mib), mebibytes(self.disk_mib))
     }
 
     /// One line for each kind of device.
-    pub(crate) fn device_lines(&self) -> Vec<String> {
+    pub fn device_lines(&self) -> Vec<String> {
         let line = |(kind, ids): (&String, &Vec<String>)| {
             let busy = self.busy_devices.get(kind).unwrap_or(&0);
             format!("{kind} [{}]: {busy} of {} in use", ids.join(", "), ids.len())
@@ -146,7 +146,7 @@ impl NodeView {
     }
 
     /// Each as `name=value`.
-    pub(crate) fn attribute_pairs(&self) -> Vec<String> {
+    pub fn attribute_pairs(&self) -> Vec<String> {
         self.attributes.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 }

@@ -10,7 +10,7 @@ const TOLERATED: &str = "troupe_health_tolerated_failures";
 const PROBLEMS: &str = "troupe_health_problems";
 const FIT: &str = "troupe_node_fit";
 
-pub(crate) fn describe() {
+pub fn describe() {
     describe_gauge!(WELL, "1 if this node finds the cluster well, as `troupe health` does");
     describe_gauge!(TOLERATED, "Voters that may still fail before the cluster stops");
     describe_gauge!(PROBLEMS, "Warnings and critical findings of `troupe health`, by check");

@@ -6,16 +6,16 @@
 mod metrics;
 mod monitor;
 mod node_checks;
-pub(crate) mod obstacles;
+pub mod obstacles;
 #[cfg(test)]
 mod tests;
 mod verdict;
 mod work_checks;
 
-pub(crate) use metrics::describe as describe_metrics;
+pub use metrics::describe as describe_metrics;
 pub use monitor::Monitor;
-pub(crate) use monitor::{Condition, Examined, Report};
-pub(crate) use verdict::Severity;
+pub use monitor::{Condition, Examined, Report};
+pub use verdict::Severity;
 use verdict::{Facts, Finding};
 
 type Check = fn(&Facts) -> Vec<Finding>;

@@ -28,17 +28,17 @@ const HAND_OVER_EVERY: Duration = Duration::from_secs(30);
 
 /// The parts of this node that a checkup looks at.
 #[derive(Clone)]
-pub(crate) struct Examined {
-    pub(crate) node: NodeId,
-    pub(crate) store: Store,
-    pub(crate) fitness: Fitness,
-    pub(crate) actors: actors::health::Board,
-    pub(crate) identity: transport::Identity,
-    pub(crate) https: Option<transport::HttpsCertificate>,
+pub struct Examined {
+    pub node: NodeId,
+    pub store: Store,
+    pub fitness: Fitness,
+    pub actors: actors::health::Board,
+    pub identity: transport::Identity,
+    pub https: Option<transport::HttpsCertificate>,
 }
 
 impl Examined {
-    pub(crate) fn checkup(&self) -> Checkup {
+    pub fn checkup(&self) -> Checkup {
         let expiry = self.identity.expiry();
         let is_silent =
             |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
@@ -68,9 +68,9 @@ fn timestamp(time: SystemTime) -> Timestamp {
 
 /// The result of one round.
 #[derive(Debug)]
-pub(crate) struct Report {
-    pub(crate) facts: Facts,
-    pub(crate) verdict: Verdict,
+pub struct Report {
+    pub facts: Facts,
+    pub verdict: Verdict,
     began: Instant,
 }
 
@@ -98,9 +98,9 @@ impl History {
 
 /// What is known about a node beside the state.
 #[derive(Debug, Default)]
-pub(crate) struct Condition {
-    pub(crate) is_unreachable: bool,
-    pub(crate) obstacles: Vec<Obstacle>,
+pub struct Condition {
+    pub is_unreachable: bool,
+    pub obstacles: Vec<Obstacle>,
 }
 
 /// Judges the cluster's health. Clones share the last verdict.
@@ -117,18 +117,18 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub(crate) fn new(own: Examined, gateway: Gateway, storage: ClusterStorage) -> Self {
+    pub fn new(own: Examined, gateway: Gateway, storage: ClusterStorage) -> Self {
         let (last, led_at) = (watch::Sender::new(None), watch::Sender::new(Instant::now()));
         Self { own, gateway, storage, history: Arc::default(), last, led_at }
     }
 
     /// Whether this node has been without a leader for so long.
-    pub(crate) fn is_leaderless_for(&self, time: Duration) -> bool {
+    pub fn is_leaderless_for(&self, time: Duration) -> bool {
         self.led_at.borrow().elapsed() >= time && !self.has_leader()
     }
 
     /// Resolves once [`Self::is_leaderless_for`] is true.
-    pub(crate) async fn until_leaderless_for(&self, time: Duration) {
+    pub async fn until_leaderless_for(&self, time: Duration) {
         while !self.is_leaderless_for(time) {
             let left = time.saturating_sub(self.led_at.borrow().elapsed());
             tokio::time::sleep(left.max(PAUSE)).await;
@@ -136,12 +136,12 @@ impl Monitor {
     }
 
     /// What keeps this node from working now.
-    pub(crate) fn obstacles(&self) -> Vec<Obstacle> {
+    pub fn obstacles(&self) -> Vec<Obstacle> {
         self.own.fitness.obstacles()
     }
 
     /// A verdict on facts that were gathered after this call.
-    pub(crate) async fn fresh(&self) -> Arc<Report> {
+    pub async fn fresh(&self) -> Arc<Report> {
         let asked = Instant::now();
         let mut history = self.history.lock().await;
         if let Some(last) = self.last().filter(|last| last.began >= asked) {
@@ -156,7 +156,7 @@ impl Monitor {
     }
 
     /// The last verdict, unless this node has lost or found its leader since.
-    pub(crate) async fn recent(&self) -> Arc<Report> {
+    pub async fn recent(&self) -> Arc<Report> {
         match self.last() {
             Some(last) if last.facts.has_leader == self.has_leader() => last,
             _ => self.fresh().await,
@@ -164,7 +164,7 @@ impl Monitor {
     }
 
     /// The conditions of all registered nodes, without asking them.
-    pub(crate) fn conditions(&self) -> BTreeMap<NodeId, Condition> {
+    pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
         let (last, has_leader) = (self.last(), self.has_leader());
         let members = last.iter().flat_map(|last| &last.facts.members);
         let members: BTreeMap<_, _> = members.map(|member| (member.id, member)).collect();
@@ -184,7 +184,7 @@ impl Monitor {
     }
 
     /// Keeps the verdict up to date and logs its changes, until the future is dropped.
-    pub(crate) async fn run(self) {
+    pub async fn run(self) {
         let (mut log, mut handed_over) = (ProblemLog::default(), None::<Instant>);
         loop {
             let report = self.fresh().await;

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 const FIREWALL_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns the node's fitness, and the task that keeps its firewall rules in place.
-pub(crate) fn watch(
+pub fn watch(
     node: NodeId,
     store: Store,
     vault: Vault,

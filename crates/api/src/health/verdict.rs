@@ -11,29 +11,29 @@ const NAMED: usize = 5;
 
 /// What one node knows about the cluster at one moment.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Facts {
-    pub(crate) now: Timestamp,
-    pub(crate) state: Arc<ClusterState>,
-    pub(crate) has_leader: bool,
-    pub(crate) members: Vec<MemberFacts>,
+pub struct Facts {
+    pub now: Timestamp,
+    pub state: Arc<ClusterState>,
+    pub has_leader: bool,
+    pub members: Vec<MemberFacts>,
     /// An entry that some node applied so long ago that all should have it.
-    pub(crate) overdue: LogIndex,
-    pub(crate) blobs: replication::Health,
+    pub overdue: LogIndex,
+    pub blobs: replication::Health,
     /// Since when some blobs have lacked copies without a break.
-    pub(crate) copies_missing_since: Option<Timestamp>,
+    pub copies_missing_since: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct MemberFacts {
-    pub(crate) id: NodeId,
-    pub(crate) name: String,
-    pub(crate) votes: bool,
+pub struct MemberFacts {
+    pub id: NodeId,
+    pub name: String,
+    pub votes: bool,
     /// It answers this node and the leader.
-    pub(crate) answers: bool,
+    pub answers: bool,
     /// Why it refuses the Raft links of this node.
-    pub(crate) refusal: Option<String>,
+    pub refusal: Option<String>,
     /// None without an answer, and for a node of an earlier release.
-    pub(crate) checkup: Option<Checkup>,
+    pub checkup: Option<Checkup>,
 }
 
 impl MemberFacts {
@@ -61,7 +61,7 @@ impl Facts {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Severity {
+pub enum Severity {
     Critical,
     Warning,
     /// The cluster is well all the same.
@@ -69,7 +69,7 @@ pub(crate) enum Severity {
 }
 
 impl Severity {
-    pub(crate) fn as_str(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Critical => "critical",
             Self::Warning => "warning",
@@ -80,12 +80,12 @@ impl Severity {
 
 /// Something that an operator should know.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Finding {
-    pub(crate) severity: Severity,
-    pub(crate) problem: String,
-    pub(crate) advice: String,
+pub struct Finding {
+    pub severity: Severity,
+    pub problem: String,
+    pub advice: String,
     /// The names of the nodes concerned.
-    pub(crate) nodes: Vec<String>,
+    pub nodes: Vec<String>,
 }
 
 impl Finding {
@@ -99,10 +99,10 @@ impl Finding {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Verdict {
-    pub(crate) tolerated_failures: usize,
+pub struct Verdict {
+    pub tolerated_failures: usize,
     /// Each with the name of its check. The most severe come first.
-    pub(crate) findings: Vec<(&'static str, Finding)>,
+    pub findings: Vec<(&'static str, Finding)>,
 }
 
 impl Verdict {
@@ -115,16 +115,16 @@ impl Verdict {
     }
 
     /// The findings that make the cluster unwell.
-    pub(crate) fn problems(&self) -> impl Iterator<Item = &(&'static str, Finding)> {
+    pub fn problems(&self) -> impl Iterator<Item = &(&'static str, Finding)> {
         self.findings.iter().filter(|(_, finding)| finding.severity != Severity::Notice)
     }
 
-    pub(crate) fn is_well(&self) -> bool {
+    pub fn is_well(&self) -> bool {
         self.problems().next().is_none()
     }
 
     /// One sentence without its full stop.
-    pub(crate) fn summary(&self, has_leader: bool) -> String {
+    pub fn summary(&self, has_leader: bool) -> String {
         let state = if self.is_well() { "well" } else { "unwell" };
         match self.tolerated_failures {
             _ if !has_leader => format!("The cluster is {state}, and accepts no changes"),

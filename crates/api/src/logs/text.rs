@@ -6,20 +6,20 @@ use chrono::{DateTime, SecondsFormat};
 use storage::logs::{Content, FrameRef};
 
 /// Formats milliseconds since 1970 like `2026-01-31T09:05:00.250Z`.
-pub(crate) fn timestamp(at: u64) -> String {
+pub fn timestamp(at: u64) -> String {
     let time = i64::try_from(at).ok().and_then(DateTime::from_timestamp_millis);
     time.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 /// Puts the time before each line.
 #[derive(Debug, Default)]
-pub(crate) struct Stamps {
+pub struct Stamps {
     within_line: bool,
 }
 
 impl Stamps {
     /// Appends output that was written at one time.
-    pub(crate) fn push(&mut self, at: u64, output: &[u8], out: &mut Vec<u8>) {
+    pub fn push(&mut self, at: u64, output: &[u8], out: &mut Vec<u8>) {
         let stamp = timestamp(at) + " ";
         for line in output.split_inclusive(|byte| *byte == b'\n') {
             if !std::mem::replace(&mut self.within_line, !line.ends_with(b"\n")) {
