@@ -2,7 +2,7 @@
 
 use domain::{JobId, RunId};
 
-use super::follow::{Follow, Patience, Say};
+use super::follow::{Follow, ReconnectPolicy, Say};
 use super::{Client, Failure, target};
 use api::dto::RunView;
 
@@ -14,14 +14,14 @@ pub struct Events {
 impl Events {
     /// Follows an existing run.
     #[must_use]
-    pub fn of(client: &Client, run: RunId, patience: Patience, say: Say) -> Self {
+    pub fn of(client: &Client, run: RunId, patience: ReconnectPolicy, say: Say) -> Self {
         let follow = Follow::new(client, format!("/v1/runs/{run}/events"), patience, say);
         Self { client: client.clone(), follow }
     }
 
     /// Follows a run that was just created, which the answering node may not know yet.
     #[must_use]
-    pub fn of_new(client: &Client, run: RunId, patience: Patience, say: Say) -> Self {
+    pub fn of_new(client: &Client, run: RunId, patience: ReconnectPolicy, say: Say) -> Self {
         let this = Self::of(client, run, patience, say);
         Self { follow: this.follow.may_be_absent(), ..this }
     }

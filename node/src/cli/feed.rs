@@ -4,7 +4,7 @@ use domain::RepoName;
 use serde_json::Value;
 
 use super::client::escaped;
-use super::follow::{Follow, Patience, to_stderr};
+use super::follow::{Follow, ReconnectPolicy, to_stderr};
 use super::reference::RunName;
 use super::{Client, Failure, resolve, table};
 use api::dto::EventView;
@@ -49,8 +49,12 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
         .into_iter()
         .filter_map(|(name, value)| Some(format!("{name}={}", escaped(&value?))))
         .collect();
-    let mut follow =
-        Follow::new(client, format!("/v1/events?{}", query.join("&")), Patience::default(), to_stderr());
+    let mut follow = Follow::new(
+        client,
+        format!("/v1/events?{}", query.join("&")),
+        ReconnectPolicy::default(),
+        to_stderr(),
+    );
     let mut printed = 0;
     while Some(printed) != args.limit {
         let event = follow.next().await?;

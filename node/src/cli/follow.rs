@@ -23,22 +23,22 @@ pub fn to_stderr() -> Say {
 /// How to retry: the wait starts at `first` and doubles up to `most`. After `tries` failures in a row, the
 /// next is final.
 #[derive(Debug, Clone, Copy)]
-pub struct Patience {
+pub struct ReconnectPolicy {
     pub first: Duration,
-    pub most: Duration,
+    pub longest: Duration,
     pub tries: u32,
 }
 
-impl Default for Patience {
+impl Default for ReconnectPolicy {
     /// About half a minute in total: longer than a node takes to restart, or a cluster to elect a leader.
     fn default() -> Self {
-        Self { first: Duration::from_millis(250), most: Duration::from_secs(5), tries: 10 }
+        Self { first: Duration::from_millis(250), longest: Duration::from_secs(5), tries: 10 }
     }
 }
 
 /// Counts failures in a row and waits after each.
 pub struct Backoff {
-    patience: Patience,
+    patience: ReconnectPolicy,
     failures: u32,
     said: String,
     say: Say,
@@ -46,7 +46,7 @@ pub struct Backoff {
 
 impl Backoff {
     #[must_use]
-    pub fn new(patience: Patience, say: Say) -> Self {
+    pub fn new(patience: ReconnectPolicy, say: Say) -> Self {
         Self { patience, failures: 0, said: String::new(), say }
     }
 
@@ -80,7 +80,7 @@ impl Backoff {
         if self.failures >= self.patience.tries {
             return Err(failure);
         }
-        let wait = self.patience.first.saturating_mul(1 << self.failures.min(20)).min(self.patience.most);
+        let wait = self.patience.first.saturating_mul(1 << self.failures.min(20)).min(self.patience.longest);
         self.failures += 1;
         tokio::time::sleep(wait).await;
         Ok(())
@@ -99,7 +99,7 @@ pub struct Follow {
 
 impl Follow {
     #[must_use]
-    pub fn new(client: &Client, path: String, patience: Patience, say: Say) -> Self {
+    pub fn new(client: &Client, path: String, patience: ReconnectPolicy, say: Say) -> Self {
         let backoff = Backoff::new(patience, say);
         Self {
             client: client.clone(),
@@ -210,8 +210,8 @@ mod tests {
     use super::*;
     use api::{Code, Problem};
 
-    fn patience(tries: u32) -> Patience {
-        Patience { first: Duration::ZERO, most: Duration::ZERO, tries }
+    fn patience(tries: u32) -> ReconnectPolicy {
+        ReconnectPolicy { first: Duration::ZERO, longest: Duration::ZERO, tries }
     }
 
     #[tokio::test]

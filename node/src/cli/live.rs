@@ -9,7 +9,7 @@ use domain::RunId;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::events::Events;
-use super::follow::{Patience, Say};
+use super::follow::{ReconnectPolicy, Say};
 use super::hints::WhyHint;
 use super::nodes::Names;
 use super::table::{duration, now, plain};
@@ -41,7 +41,7 @@ impl Live {
             // Ignore the error: without the terminal, nobody can read the message.
             drop(terminal.println(format!("troupe: {}", plain(text))));
         });
-        let mut events = Events::of(&self.client, id, Patience::default(), Arc::clone(&say));
+        let mut events = Events::of(&self.client, id, ReconnectPolicy::default(), Arc::clone(&say));
         let mut hint = WhyHint::default();
         let mut clock = tokio::time::interval(DRAW);
         let mut run: Option<RunView> = None;

@@ -9,7 +9,7 @@ use domain::{AttemptId, JobId, RunId};
 use regex::bytes::Regex;
 
 use super::events::Events;
-use super::follow::{Patience, to_stderr};
+use super::follow::{ReconnectPolicy, to_stderr};
 use super::hints::WhyHint;
 use super::resolve::TargetArgs;
 use super::target::{self, Target, standing};
@@ -207,10 +207,10 @@ async fn follow_jobs(
     }
     printer.check_step()?;
     if let Target::Job(group) = target {
-        let run = Events::of(client, id, Patience::default(), to_stderr()).job_finished(group).await?;
+        let run = Events::of(client, id, ReconnectPolicy::default(), to_stderr()).job_finished(group).await?;
         return Ok(runs::exit_code(target::view(group, &run)?.outcome.as_deref()));
     }
-    let run = Events::of(client, id, Patience::default(), to_stderr()).finished().await?;
+    let run = Events::of(client, id, ReconnectPolicy::default(), to_stderr()).finished().await?;
     if let Some(error) = &run.error {
         table::say(error);
     }
@@ -246,7 +246,7 @@ enum Next {
 
 /// Waits until a job has an attempt after number `seen`, or is finished. Prints why the job waits.
 async fn next(client: &Client, job: JobId, seen: u16) -> Result<Next, Failure> {
-    let mut events = Events::of(client, job.run, Patience::default(), to_stderr());
+    let mut events = Events::of(client, job.run, ReconnectPolicy::default(), to_stderr());
     let (mut said, mut hint) = (None, WhyHint::default());
     loop {
         let run = events.next().await?;

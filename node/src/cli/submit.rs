@@ -8,7 +8,7 @@ use domain::Expression;
 use serde_json::Value;
 
 use super::events::Events;
-use super::follow::{Patience, to_stderr};
+use super::follow::{ReconnectPolicy, to_stderr};
 use super::span::short_seconds;
 use super::{Client, Failure, logs, runs, table, text};
 use api::Problem;
@@ -149,7 +149,7 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
     let made: RunMade = client.take(answer)?;
     let id = client.id(&made.id)?;
     table::say(&format!("run {id}"));
-    let view = Events::of_new(client, id, Patience::default(), to_stderr()).next().await?;
+    let view = Events::of_new(client, id, ReconnectPolicy::default(), to_stderr()).next().await?;
     logs::follow_run(client, id, &view, json).await
 }
 

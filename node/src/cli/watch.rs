@@ -6,7 +6,7 @@ use std::io::{IsTerminal as _, Write as _};
 use domain::RunId;
 
 use super::events::Events;
-use super::follow::{Patience, to_stderr};
+use super::follow::{ReconnectPolicy, to_stderr};
 use super::hints::WhyHint;
 use super::live::Live;
 use super::table::{self, plain};
@@ -35,7 +35,7 @@ pub async fn run(client: &Client, id: RunId, json: bool) -> Result<u8, Failure> 
 }
 
 async fn lines(client: &Client, id: RunId, json: bool) -> Result<RunView, Failure> {
-    let mut events = Events::of(client, id, Patience::default(), to_stderr());
+    let mut events = Events::of(client, id, ReconnectPolicy::default(), to_stderr());
     let (mut shown, mut last, mut hint) = (BTreeMap::new(), None, WhyHint::default());
     loop {
         let run = events.next().await?;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use domain::{JobId, RunId};
 
 use super::super::events::Events;
-use super::super::follow::Patience;
+use super::super::follow::ReconnectPolicy;
 use super::super::table::now;
 use super::super::target::{attempt, path};
 use super::super::{Client, Failure};
@@ -57,7 +57,7 @@ async fn follow(client: &Client, work: &Submit) -> Result<Ran, Failure> {
     let made: RunMade = client.read(response).await?;
     let answered = since.elapsed();
     let run: RunId = made.id.parse().map_err(|_| client.bad(format!("{:?} is not a run's id", made.id)))?;
-    let mut events = Events::of_new(client, run, Patience::default(), Arc::new(|_| {}));
+    let mut events = Events::of_new(client, run, ReconnectPolicy::default(), Arc::new(|_| {}));
     let mut view = events.finished().await?;
     let (latency, seen_at) = (since.elapsed(), now());
     let job = view.jobs.pop().ok_or(Failure::NoJob { job: JobId { run, index: 0 } })?;

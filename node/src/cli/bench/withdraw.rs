@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::super::Failure;
-use super::super::follow::{Backoff, Patience};
+use super::super::follow::{Backoff, ReconnectPolicy};
 use super::door::Door;
 use super::work::Keyed;
 use api::{Code, Problem};
@@ -68,7 +68,7 @@ enum What {
 
 impl What {
     async fn withdraw(&self, door: &Door) -> Result<(), Failure> {
-        let mut backoff = Backoff::new(Patience::default(), Arc::new(|_| {}));
+        let mut backoff = Backoff::new(ReconnectPolicy::default(), Arc::new(|_| {}));
         loop {
             match self.once(door).await {
                 // The run has already ended, or somebody else cancelled it.

@@ -10,7 +10,7 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, Response};
 
 use super::super::events::Events;
-use super::super::follow::{Backoff, Follow, Patience, to_stderr};
+use super::super::follow::{Backoff, Follow, ReconnectPolicy, to_stderr};
 use super::super::sse::{Event, Parser};
 use super::super::{Client, Failure, table, target};
 use super::part::Part;
@@ -61,7 +61,7 @@ impl Reader {
     /// Writes the output that exists now.
     pub async fn print(&self, attempt: AttemptId, from: u64) -> Result<(), Failure> {
         let mut offset = from;
-        let mut backoff = Backoff::new(Patience::default(), to_stderr());
+        let mut backoff = Backoff::new(ReconnectPolicy::default(), to_stderr());
         loop {
             let path = target::path(attempt, &format!("/log?from={offset}{}", self.query(attempt)));
             let before = offset;
@@ -118,7 +118,7 @@ impl Reader {
     pub async fn follow(&self, attempt: AttemptId, from: u64) -> Result<AttemptView, Failure> {
         let mut offset = from;
         let mut view = self.view(attempt).await?;
-        let mut backoff = Backoff::new(Patience::default(), to_stderr());
+        let mut backoff = Backoff::new(ReconnectPolicy::default(), to_stderr());
         loop {
             let before = offset;
             // A pass that starts after the attempt's end sees all output there will ever be.
@@ -164,7 +164,7 @@ impl Reader {
     }
 
     async fn view(&self, attempt: AttemptId) -> Result<AttemptView, Failure> {
-        let mut backoff = Backoff::new(Patience::default(), to_stderr());
+        let mut backoff = Backoff::new(ReconnectPolicy::default(), to_stderr());
         loop {
             match self.client.get(&target::path(attempt, "")).await {
                 Err(failure) if failure.is_temporary() => backoff.wait(failure).await?,
@@ -175,7 +175,7 @@ impl Reader {
 
     /// Waits until the run changes, unless the attempt has finished.
     async fn changed(&self, attempt: AttemptId) -> Result<(), Failure> {
-        let mut events = Events::of(&self.client, attempt.job.run, Patience::default(), to_stderr());
+        let mut events = Events::of(&self.client, attempt.job.run, ReconnectPolicy::default(), to_stderr());
         // The first event is the run as it is. Check the attempt after it, so that no change is missed.
         let run = events.next().await?;
         if run.outcome.is_none() && self.view(attempt).await?.outcome.is_none() {
@@ -187,7 +187,8 @@ impl Reader {
     /// Writes the output from one stream.
     async fn pass(&self, attempt: AttemptId, offset: &mut u64) -> Result<Pass, Failure> {
         let path = target::path(attempt, &format!("/log?follow=true&from={offset}{}", self.query(attempt)));
-        let mut follow = Follow::new(&self.client, path, Patience::default(), to_stderr()).away_is_final();
+        let mut follow =
+            Follow::new(&self.client, path, ReconnectPolicy::default(), to_stderr()).away_is_final();
         // The id would take precedence over the last lines.
         if *offset > 0 && self.part.tail.is_none() {
             follow = follow.after(*offset);

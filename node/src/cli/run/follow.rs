@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::super::events::Events;
-use super::super::follow::{Patience, to_stderr};
+use super::super::follow::{ReconnectPolicy, to_stderr};
 use super::super::interrupts::Interrupts;
 use super::super::logs::attempt::Reader;
 use super::super::target::{Target, standing};
@@ -30,7 +30,7 @@ pub struct Ended {
 
 pub async fn follow(machine: &Access, id: RunId, interrupts: &Interrupts, to: To) -> Result<Ended, Failure> {
     let client = &machine.client;
-    let events = Events::of_new(client, id, Patience::default(), to_stderr());
+    let events = Events::of_new(client, id, ReconnectPolicy::default(), to_stderr());
     let mut events = pin!(try_unfold(events, |mut events| async {
         Ok::<_, Failure>(Some((events.next().await?, events)))
     }));
