@@ -85,7 +85,7 @@ impl Cluster {
     fn add_run(&mut self, load: Load, number: u64) -> Result {
         let delivery = DeliveryId(number.into());
         self.apply(support::accept_for(RepoId((number % REPOS).into()), delivery))?;
-        self.apply(Command::AssignExpansion { delivery, node: support::NODE })?;
+        self.apply(domain::AssignExpansion { delivery, node: support::NODE })?;
         let jobs = (0..JOBS_PER_RUN).map(|index| job(load, number, index)).collect::<Result<_>>()?;
         self.apply(support::expanded(
             (delivery, Fence(self.index)),

@@ -254,8 +254,8 @@ pub fn tables_agree(state: &ClusterState) -> Check {
         .iter()
         .find(|(_, job)| job.losses + job.failures > job.retry.attempts.min(limits::MAX_ATTEMPTS))
     {
-        let (found, most) = (job.losses + job.failures, job.retry.attempts);
-        return broken("T-1", format!("job {id} did not succeed {found} times of {most}"));
+        let (found, max) = (job.losses + job.failures, job.retry.attempts);
+        return broken("T-1", format!("job {id} did not succeed {found} times of {max}"));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Queries on the state that other crates need.
 
 use crate::{
-    Attempt, AttemptId, ClusterState, Holding, Job, JobId, JobState, NodeId, Outcome, Repo, RepoId, RepoName,
+    Attempt, AttemptId, ClusterState, Holding, Job, JobId, JobState, NodeId, Repo, RepoId, RepoName,
     Resources, RunId, Token, TokenId,
 };
 
@@ -101,30 +101,5 @@ impl ClusterState {
             }
         }
         counts
-    }
-}
-
-impl Job {
-    /// The id of the current or last attempt.
-    #[must_use]
-    pub fn attempt_id(&self, job: JobId) -> AttemptId {
-        AttemptId { job, number: self.attempts }
-    }
-
-    /// The outcome as other jobs see it: the failure of a job that may fail counts as a success. None while
-    /// the job is open.
-    #[must_use]
-    pub fn result(&self) -> Option<Outcome> {
-        self.outcome()
-            .map(|outcome| if self.may_fail && outcome.is_failure() { Outcome::Succeeded } else { outcome })
-    }
-
-    /// None while the job is open.
-    #[must_use]
-    pub fn outcome(&self) -> Option<Outcome> {
-        match self.state {
-            JobState::Finished(outcome) => Some(outcome),
-            _ => None,
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use siphasher::sip::SipHasher13;
 
-use crate::{ClusterState, Digest, Node, NodeId, Place};
+use crate::{ClusterState, CopyLocation, Digest, Node, NodeId};
 
 /// A label that begins with this names the node's zone.
 const ZONE: &str = "zone=";
@@ -42,40 +42,41 @@ impl<'a> Replicas<'a> {
     }
 
     #[must_use]
-    pub fn are_enough(&self, places: &[Place]) -> bool {
+    pub fn are_enough(&self, places: &[CopyLocation]) -> bool {
         let staying = self.holders(places).filter(|node| !node.drain).count();
-        places.contains(&Place::Bucket) || self.survive_a_loss(places) && staying >= self.staying
+        places.contains(&CopyLocation::Bucket) || self.survive_a_loss(places) && staying >= self.staying
     }
 
     /// Like [`Replicas::are_enough`], but copies on nodes that drain count, too.
     #[must_use]
-    pub fn survive_a_loss(&self, places: &[Place]) -> bool {
-        places.contains(&Place::Bucket) || self.holders(places).count() >= self.live.max(1)
+    pub fn survive_a_loss(&self, places: &[CopyLocation]) -> bool {
+        places.contains(&CopyLocation::Bucket) || self.holders(places).count() >= self.live.max(1)
     }
 
     /// The nodes that could take one more copy, best first: those that do not drain, then those in a zone
     /// without a copy. The digest orders the rest, which spreads copies evenly.
     #[must_use]
-    pub fn candidates(&self, digest: &Digest, places: &[Place]) -> Vec<NodeId> {
+    pub fn candidates(&self, digest: &Digest, places: &[CopyLocation]) -> Vec<NodeId> {
         let any_helps = !self.survive_a_loss(places);
         let nodes = self.state.nodes.iter().filter(|(_, node)| !node.lost && (any_helps || !node.drain));
-        let mut free: Vec<_> = nodes.filter(|(id, _)| !places.contains(&Place::Node(**id))).collect();
-        free.sort_by_cached_key(|(id, node)| self.rank(digest, (**id, node), places));
+        let mut free: Vec<_> = nodes.filter(|(id, _)| !places.contains(&CopyLocation::Node(**id))).collect();
+        free.sort_by_cached_key(|(id, node)| self.rank(digest, **id, node, places));
         free.into_iter().map(|(id, _)| *id).collect()
     }
 
     /// The node whose copy is needed least, if the others are enough.
     #[must_use]
-    pub fn surplus(&self, digest: &Digest, places: &[Place]) -> Option<NodeId> {
+    pub fn surplus(&self, digest: &Digest, places: &[CopyLocation]) -> Option<NodeId> {
         let holders = places.iter().filter_map(|place| self.state.live_node(*place));
         let spare = holders.filter_map(|(id, node)| {
-            let others: Vec<_> = places.iter().copied().filter(|place| *place != Place::Node(id)).collect();
-            self.are_enough(&others).then(|| (self.rank(digest, (id, node), &others), id))
+            let others: Vec<_> =
+                places.iter().copied().filter(|place| *place != CopyLocation::Node(id)).collect();
+            self.are_enough(&others).then(|| (self.rank(digest, id, node, &others), id))
         });
         spare.max().map(|(_, id)| id)
     }
 
-    fn rank(&self, digest: &Digest, (id, node): (NodeId, &Node), others: &[Place]) -> (bool, bool, u64) {
+    fn rank(&self, digest: &Digest, id: NodeId, node: &Node, others: &[CopyLocation]) -> (bool, bool, u64) {
         let mut hasher = SipHasher13::new();
         hasher.write(digest);
         hasher.write(&id.0.to_le_bytes());
@@ -83,7 +84,7 @@ impl<'a> Replicas<'a> {
         (node.drain, crowded, hasher.finish())
     }
 
-    fn holders(&self, places: &[Place]) -> impl Iterator<Item = &'a Node> {
+    fn holders(&self, places: &[CopyLocation]) -> impl Iterator<Item = &'a Node> {
         places.iter().filter_map(|place| self.state.live_node(*place)).map(|(_, node)| node)
     }
 }
@@ -91,12 +92,12 @@ impl<'a> Replicas<'a> {
 impl ClusterState {
     /// Whether a place is the bucket, or a member that is not lost.
     #[must_use]
-    pub fn is_live(&self, place: Place) -> bool {
-        place == Place::Bucket || self.live_node(place).is_some()
+    pub fn is_live(&self, place: CopyLocation) -> bool {
+        place == CopyLocation::Bucket || self.live_node(place).is_some()
     }
 
-    fn live_node(&self, place: Place) -> Option<(NodeId, &Node)> {
-        let Place::Node(id) = place else { return None };
+    fn live_node(&self, place: CopyLocation) -> Option<(NodeId, &Node)> {
+        let CopyLocation::Node(id) = place else { return None };
         self.nodes.get(&id).filter(|node| !node.lost).map(|node| (id, node))
     }
 

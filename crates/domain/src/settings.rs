@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, NodeId};
+use crate::NodeId;
 
 /// Append-only.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -99,66 +99,4 @@ pub struct Difference<'a> {
     pub agreed: Option<&'a Value>,
     /// Each announced value with the nodes that have it.
     pub values: BTreeMap<&'a Value, Vec<NodeId>>,
-}
-
-impl ClusterState {
-    /// The value that the cluster has adopted. If there is none, a node uses its own.
-    #[must_use]
-    pub fn agreed<T: Kind>(&self, setting: &Setting<T>) -> Option<T> {
-        T::from_value(self.settings.get(&setting.name.into()).filter(|_| !self.has_one_member())?)
-    }
-
-    /// The largest value that is adopted or announced, or 0. Whatever deletes or demotes uses this, so that it does
-    /// nothing that any member's configuration forbids.
-    #[must_use]
-    pub fn largest(&self, setting: &Setting<u64>) -> u64 {
-        let announced = self.announced_settings.iter().filter(|_| !self.has_one_member());
-        let announced = announced.filter_map(|(_, values)| u64::from_value(values.get(setting.name)?));
-        announced.chain(self.agreed(setting)).max().unwrap_or(0)
-    }
-
-    /// Whether data may be deleted because of this setting: only on the word of all voters.
-    #[must_use]
-    pub fn may_delete_by<T: Kind>(&self, setting: &Setting<T>) -> bool {
-        self.has_one_member() || self.agreed(setting).is_some()
-    }
-
-    /// Whether a node has announced another value than the adopted one.
-    #[must_use]
-    pub fn deviates<T: Kind + PartialEq>(&self, node: NodeId, setting: &Setting<T>) -> bool {
-        let own = self.announced_settings.get(&node).and_then(|all| T::from_value(all.get(setting.name)?));
-        own.zip(self.agreed(setting)).is_some_and(|(own, agreed)| own != agreed)
-    }
-
-    /// The only member has nobody to agree with, so its configuration holds from its first moment.
-    fn has_one_member(&self) -> bool {
-        self.nodes.len() == 1
-    }
-
-    /// The values that all of these nodes have announced, and that are not adopted yet.
-    #[must_use]
-    pub fn settings_to_adopt(&self, nodes: &[NodeId]) -> Values {
-        let announced: Option<Vec<_>> = nodes.iter().map(|node| self.announced_settings.get(node)).collect();
-        let Some((first, others)) = announced.as_deref().and_then(<[_]>::split_first) else {
-            return Values::new();
-        };
-        let is_due = |(name, value): &(&Arc<str>, &Value)| {
-            self.settings.get(name) != Some(value)
-                && others.iter().all(|other| other.get(*name) == Some(value))
-        };
-        first.iter().filter(is_due).map(|(name, value)| (Arc::clone(name), value.clone())).collect()
-    }
-
-    /// The settings that differ between members, by name.
-    #[must_use]
-    pub fn differing_settings(&self) -> Vec<Difference<'_>> {
-        let mut all = BTreeMap::<&Arc<str>, BTreeMap<&Value, Vec<NodeId>>>::new();
-        for (node, values) in self.announced_settings.iter() {
-            for (name, value) in values.iter() {
-                all.entry(name).or_default().entry(value).or_default().push(*node);
-            }
-        }
-        let differing = all.into_iter().filter(|(_, values)| values.len() > 1);
-        differing.map(|(name, values)| Difference { name, agreed: self.settings.get(name), values }).collect()
-    }
 }

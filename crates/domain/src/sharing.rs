@@ -1,4 +1,4 @@
-//! Stores only once what many records have in common. A new run or job shares equal values with the record
+//! Deduplicates values that many records have in common. A new run or job shares equal values with the record
 //! before it, and a key in `key_ages` shares its text with `keys`.
 //!
 //! Sharing is invisible: the shared values are equal, so records, hashes and encodings stay the same.

@@ -120,7 +120,7 @@ macro_rules! tables {
             actions: RunActions($crate::RunId => ::std::sync::Arc<[$crate::PinnedAction]>),
             /// The blobs that are in use, and where their copies are.
             copies: BlobCopies($crate::Digest => $crate::Copies),
-            /// Logs that their own node has not sealed yet, each with the second node that copies it.
+            /// Logs that their own node has not sealed yet, each with the follower: the node that copies it live.
             open_logs: OpenLog($crate::AttemptId => ::std::option::Option<$crate::NodeId>),
             /// Sealed logs. One that is also open was sealed from a copy, and may lack its last lines.
             logs: Log($crate::AttemptId => $crate::SealedLog),
@@ -130,19 +130,19 @@ macro_rules! tables {
             artifact_bytes: ArtifactBytes(::std::option::Option<$crate::RepoId> => u64),
             /// Placed or running jobs that take no slot, because they only wait for copies of their output.
             copying: Copying($crate::JobId => ()),
-            /// Browsers that are signed in, and sign-in links, by the hash of what the browser has.
+            /// Browsers that are signed in, and sign-in links, by the hash of the cookie or code.
             sessions: Session($crate::Digest => $crate::Session),
             /// Jobs that a partial rerun took over, each with its original. Retention may have removed that one.
             reused: Reused($crate::JobId => $crate::JobId),
             /// Reruns, each with the run that it continues.
             first_runs: FirstRun($crate::RunId => $crate::FirstRun),
-            /// How many more runs than one have the artifact with this id. Its bytes count once.
+            /// The number of additional runs that share the artifact with this id. Its bytes count once.
             artifact_shares: ArtifactShares($crate::LogIndex => u32),
             /// Notification rules, by name.
             rules: Rule(::std::sync::Arc<str> => $crate::RuleRecord),
             /// Messages that wait to be sent.
             notifications: Notification($crate::NotificationId => ::std::sync::Arc<$crate::Notification>),
-            /// How each workflow last ended on each ref. Tells a recovery from other successes.
+            /// The last result of each workflow on each ref. Used to detect recoveries.
             latest_results: LatestResult($crate::Series => $crate::LatestResult),
             /// The queue's policy, once someone has set one.
             stored_policy: Policy(() => ::std::sync::Arc<$crate::Policy>),

@@ -23,7 +23,7 @@ fn put(key: &str, node: u64) -> Command {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    Command::PutCache { repo: REPO, entry, most_bytes: 100 }
+    Command::from(domain::PutCache { repo: REPO, entry, most_bytes: 100 })
 }
 
 /// Offers a cache, one millisecond after the last one.
@@ -46,7 +46,7 @@ fn cache_of_a_lost_node_can_be_replaced_and_returns_with_its_node() {
     keep(&mut cluster, "b", 1);
     keep(&mut cluster, "a", 2);
     assert_eq!(caches(&cluster), [("a", 1, 1, true), ("b", 1, 2, true)], "one that can be had stays");
-    cluster.done(Command::LoseNode { node: NodeId(1), boot: BootId(1) });
+    cluster.done(domain::LoseNode { node: NodeId(1), boot: BootId(1) });
     assert_eq!(caches(&cluster), [("a", 1, 1, false), ("b", 1, 2, false)]);
     keep(&mut cluster, "a", 2);
     assert_eq!(caches(&cluster), [("a", 2, 4, true), ("b", 1, 2, false)]);
@@ -60,7 +60,7 @@ fn removed_node_loses_its_caches_and_cannot_add_any() {
     let mut cluster = cluster();
     keep(&mut cluster, "a", 1);
     keep(&mut cluster, "b", 2);
-    cluster.done(Command::RemoveMember { node: NodeId(1), name: "n1".parse().expect("a good name") });
+    cluster.done(domain::RemoveMember { node: NodeId(1), name: "n1".parse().expect("a good name") });
     assert_eq!(caches(&cluster), [("b", 2, 2, true)]);
     let refusal = cluster.refused(put("a", 1));
     assert!(refusal.contains("removed from the cluster"), "{refusal}");

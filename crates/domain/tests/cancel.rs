@@ -12,7 +12,7 @@ use domain::{
 use crate::support::{Cluster, job, run};
 
 fn cancel(cluster: &mut Cluster, run: u128, force: bool) {
-    cluster.done(Command::CancelRun { run: RunId(run), force });
+    cluster.done(domain::CancelRun { run: RunId(run), force });
 }
 
 /// A job with `if: always()`.
@@ -25,7 +25,7 @@ fn after(key: &str, needs: &[u16]) -> NewJob {
 }
 
 fn decide(cluster: &mut Cluster, job: JobId, verdict: Verdict) {
-    cluster.done(Command::DecideJob { job, verdict });
+    cluster.done(domain::DecideJob { job, verdict });
 }
 
 fn becomes(jobs: Vec<NewJob>) -> Verdict {
@@ -206,7 +206,7 @@ fn rerun_keeps_the_event_and_records_who_asked() {
     cluster.event(event, vec![run(1, vec![NewJob::named("a")])], None);
     cluster.finish(job(1, 0), Outcome::Failed);
     let (id, of, sender) = (RunId(2), RunId(1), "token:bob".to_owned());
-    let again = Command::Rerun { id, of, sender, key: String::new() };
+    let again = Command::from(domain::Rerun { id, of, sender, key: String::new() });
     assert!(matches!(cluster.apply(again), Reply::Run { .. }));
     let run = cluster.state.runs.get(&RunId(2)).cloned();
     let senders = run.map(|run| (run.event.sender.clone(), run.rerun_by.as_deref().map(str::to_owned)));

@@ -94,8 +94,8 @@ fn pending_deliveries_are_removed_with_their_repository() {
     let (expanded, given, _waiting) =
         (accept_push(&mut cluster, 1), accept_push(&mut cluster, 2), accept_push(&mut cluster, 3));
     expand(&mut cluster, expanded);
-    cluster.done(Command::AssignExpansion { delivery: given, node: NODE });
-    cluster.done(Command::RemoveRepo { id: REPO });
+    cluster.done(domain::AssignExpansion { delivery: given, node: NODE });
+    cluster.done(domain::RemoveRepo { id: REPO });
     let left: Vec<_> = cluster.state.deliveries.iter().map(|(id, _)| *id).collect();
     assert_eq!((left, cluster.state.pending_deliveries.len()), (vec![expanded], 0));
 }

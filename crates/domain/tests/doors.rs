@@ -43,17 +43,17 @@ fn secrets_of_an_environment_are_for_its_jobs_once_they_are_approved() {
         |cluster: &Cluster, index| cluster.state.granted_environment(job(1, index)).map(str::to_owned);
     assert_eq!((cluster.states(1), granted(&cluster, 0)), (vec![Held, Queued], None));
     assert_eq!(granted(&cluster, 1), None, "a job that is for no environment has none of its secrets");
-    cluster.done(Command::ReviewJob { job: job(1, 0), approve: true, sender: "ada".to_owned() });
+    cluster.done(domain::ReviewJob { job: job(1, 0), approve: true, sender: "ada".to_owned() });
     assert_eq!(granted(&cluster, 0).as_deref(), Some("live"));
     let (environment, name) = ("live".to_owned(), "OTHER".to_owned());
     cluster.done(RemoveEnvironmentSecret { repo: REPO, environment, name });
     assert_eq!(names(&cluster), ["KEY"]);
-    cluster.done(Command::RemoveEnvironment { repo: REPO, name: "live".to_owned() });
+    cluster.done(domain::RemoveEnvironment { repo: REPO, name: "live".to_owned() });
     assert!(cluster.state.environment_secrets.is_empty());
 }
 
 fn approve(job: JobId) -> Command {
-    Command::ReviewJob { job, approve: true, sender: "token".to_owned() }
+    Command::from(domain::ReviewJob { job, approve: true, sender: "token".to_owned() })
 }
 
 #[test]
@@ -71,7 +71,12 @@ fn own_run_cannot_be_approved_if_the_environment_forbids_it() {
     assert_eq!(cluster.apply_by(2, approve(job(1, 0))), Reply::Done);
     // Whoever reruns a run has asked for the new run.
     cluster.finish(job(1, 0), domain::Outcome::Succeeded);
-    let rerun = Command::Rerun { id: RunId(2), of: RunId(1), sender: "t2".to_owned(), key: String::new() };
+    let rerun = Command::from(domain::Rerun {
+        id: RunId(2),
+        of: RunId(1),
+        sender: "t2".to_owned(),
+        key: String::new(),
+    });
     assert!(matches!(cluster.apply_by(2, rerun), Reply::Run { .. }));
     let own = cluster.apply_by(2, approve(job(2, 0)));
     assert!(matches!(own, Reply::Refused(Refusal::WrongState { .. })), "{own:?}");
@@ -79,7 +84,12 @@ fn own_run_cannot_be_approved_if_the_environment_forbids_it() {
     // Without this setting, they may approve their own run.
     put_environment(&mut cluster, true, false);
     cluster.finish(job(2, 0), domain::Outcome::Succeeded);
-    let rerun = Command::Rerun { id: RunId(3), of: RunId(1), sender: "t2".to_owned(), key: String::new() };
+    let rerun = Command::from(domain::Rerun {
+        id: RunId(3),
+        of: RunId(1),
+        sender: "t2".to_owned(),
+        key: String::new(),
+    });
     cluster.apply_by(2, rerun);
     assert_eq!(cluster.apply_by(2, approve(job(3, 0))), Reply::Done);
 }
@@ -90,7 +100,7 @@ fn secrets_are_removed_if_the_clone_url_leads_elsewhere() {
     put_environment(&mut cluster, false, false);
     let put = |clone_url: &str| put_repo(RepoId(9), clone_url, None);
     let value = Sealed(Arc::from([1]));
-    cluster.done(Command::PutSecret { repo: REPO, name: "KEY".to_owned(), value });
+    cluster.done(domain::PutSecret { repo: REPO, name: "KEY".to_owned(), value });
     cluster.done(put_secret("live", "KEY"));
     cluster.reply(put("ssh://git@example.com/o/r.git"));
     assert_eq!((cluster.state.secrets.len(), names(&cluster).len()), (1, 1), "it is the same repository");

@@ -35,11 +35,11 @@ fn register(boot: u64) -> Command {
 }
 
 fn drain(drain: bool, until: Option<Timestamp>) -> Command {
-    Command::SetDrain { node: NODE, drain, until, life: None }
+    Command::from(domain::SetDrain { node: NODE, drain, until, life: None })
 }
 
 fn leave(boot: u64, until: Option<Timestamp>) -> Command {
-    Command::SetDrain { node: NODE, drain: true, until, life: Some(BootId(boot)) }
+    Command::from(domain::SetDrain { node: NODE, drain: true, until, life: Some(BootId(boot)) })
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_node_that_is_lost_while_it_drains_loses_its_jobs_as_its_deadline_says() {
         let mut cluster = cluster();
         assert!(cluster.at(10).try_place(JOB));
         cluster.at(10).done(drain(true, Some(DEADLINE)));
-        cluster.at(at).done(Command::LoseNode { node: NODE, boot: BootId(1) });
+        cluster.at(at).done(domain::LoseNode { node: NODE, boot: BootId(1) });
         assert_eq!(job(&cluster), (JobState::Queued, losses));
     }
 }

@@ -65,14 +65,14 @@ fn a_lost_node_queues_its_job_again_in_front_until_it_was_lost_too_often() {
         cluster_with(vec![job("first", &[], Condition::Success), job("second", &[], Condition::Success)]);
     cluster.place(id(1));
     cluster.now += 10;
-    cluster.done(Command::LoseNode { node: NODE, boot: BootId(1) });
+    cluster.done(domain::LoseNode { node: NODE, boot: BootId(1) });
     let front = cluster.state.queue.iter().next().map(|(key, ())| key.job.index);
     assert_eq!(front, Some(1), "the job of the lost node goes first");
     let late = cluster.apply(cluster.report_of(id(1), Progress::finished(Outcome::Succeeded, "")));
     assert!(matches!(late, Reply::Refused(_)), "{late:?}");
     cluster.register(second_life());
     cluster.place(id(1));
-    cluster.done(Command::LoseNode { node: NODE, boot: BootId(2) });
+    cluster.done(domain::LoseNode { node: NODE, boot: BootId(2) });
     assert_eq!(cluster.states(9)[1], JobState::Finished(Outcome::Lost));
     let reasons: Vec<_> =
         cluster.state.attempts.iter().map(|(_, attempt)| attempt.reason.to_string()).collect();
@@ -84,7 +84,7 @@ fn a_lost_node_queues_its_job_again_in_front_until_it_was_lost_too_often() {
 fn losing_an_earlier_life_of_a_node_is_refused() {
     let mut cluster = Cluster::new();
     cluster.register(second_life());
-    let reply = cluster.apply(Command::LoseNode { node: NODE, boot: BootId(1) });
+    let reply = cluster.apply(domain::LoseNode { node: NODE, boot: BootId(1) });
     assert!(matches!(reply, Reply::Refused(Refusal::WrongState { .. })), "{reply:?}");
 }
 
@@ -93,13 +93,13 @@ fn a_cancelled_run_ends_when_its_running_job_says_so() {
     let mut cluster =
         cluster_with(vec![job("build", &[], Condition::Success), job("clean", &[0], Condition::Always)]);
     cluster.place(id(0));
-    cluster.done(Command::CancelRun { run: RUN, force: false });
+    cluster.done(domain::CancelRun { run: RUN, force: false });
     assert_eq!(cluster.states(9), [JobState::Placed, JobState::Finished(Outcome::Cancelled)]);
     assert_eq!(cluster.state.holdings(NODE).map(|(_, cancel)| cancel).collect::<Vec<_>>(), [true]);
     assert_eq!(cluster.outcome(9), None);
     cluster.finish(id(0), Outcome::Cancelled);
     assert_eq!(cluster.outcome(9), Some(Outcome::Cancelled));
-    let again = cluster.apply(Command::CancelRun { run: RUN, force: false });
+    let again = cluster.apply(domain::CancelRun { run: RUN, force: false });
     assert!(matches!(again, Reply::Refused(Refusal::WrongState { .. })), "{again:?}");
 }
 
@@ -146,10 +146,10 @@ fn plan_gives_a_reason_for_each_unplaced_job() {
     let ids: Vec<_> = cluster.state.jobs_of(RUN).map(|(id, _)| id).collect();
     assert_eq!(cluster.why(ids[0]), Some(Reason::NoLabels { wanted: Labels::from_iter(["gpu"]) }));
     assert_eq!(cluster.why(ids[1]), Some(Reason::TooLarge { wanted: large }));
-    cluster.done(Command::SetDrain { node: NODE, drain: true, until: None, life: None });
+    cluster.done(domain::SetDrain { node: NODE, drain: true, until: None, life: None });
     assert!(cluster.plan().is_empty());
     assert_eq!(cluster.why(ids[2]), Some(Reason::Draining));
-    cluster.done(Command::LoseNode { node: NODE, boot: domain::BootId(1) });
+    cluster.done(domain::LoseNode { node: NODE, boot: domain::BootId(1) });
     assert_eq!(cluster.why(ids[2]), Some(Reason::NoNode));
 }
 
@@ -159,7 +159,7 @@ fn a_paused_run_is_not_placed_and_goes_on_where_it_was() {
     let always = |key, needs| job(key, needs, Condition::Always);
     let mut cluster = cluster_with(vec![always("a", &[]), always("b", &[]), always("c", &[0])]);
     cluster.place(id(0));
-    let pause = Command::PauseRun { run: RUN, sender: "ada".to_owned() };
+    let pause = Command::from(domain::PauseRun { run: RUN, sender: "ada".to_owned() });
     cluster.done(pause.clone());
     cluster.done(pause.clone());
     assert_eq!(cluster.states(9), [Placed, Held, Waiting(1)]);
@@ -173,22 +173,22 @@ fn a_paused_run_is_not_placed_and_goes_on_where_it_was() {
     assert!(cluster.state.paused_attempts.is_empty());
     assert_eq!(cluster.states(9), [Finished(Outcome::Succeeded), Held, Held]);
     for _ in 0..2 {
-        cluster.done(Command::ResumeRun { run: RUN });
+        cluster.done(domain::ResumeRun { run: RUN });
     }
     assert_eq!(cluster.states(9), [Finished(Outcome::Succeeded), Queued, Queued]);
     cluster.place(id(1));
     cluster.done(pause.clone());
     cluster.report(id(1), Progress::Paused { at: Timestamp(9) });
-    cluster.done(Command::LoseNode { node: NODE, boot: BootId(1) });
+    cluster.done(domain::LoseNode { node: NODE, boot: BootId(1) });
     assert!(cluster.state.paused_attempts.is_empty());
     assert_eq!(cluster.states(9), [Finished(Outcome::Succeeded), Held, Held]);
     // Cancelling also ends a paused run. A finished run can neither be paused nor resumed.
-    cluster.done(Command::CancelRun { run: RUN, force: false });
+    cluster.done(domain::CancelRun { run: RUN, force: false });
     assert!(cluster.state.paused_runs.is_empty());
     assert_eq!(cluster.outcome(9), Some(Outcome::Cancelled));
-    for command in [pause, Command::ResumeRun { run: RUN }] {
+    for command in [pause, Command::from(domain::ResumeRun { run: RUN })] {
         assert!(matches!(cluster.apply(command), Reply::Refused(Refusal::WrongState { .. })));
     }
-    let unknown = Command::PauseRun { run: RunId(77), sender: String::new() };
+    let unknown = Command::from(domain::PauseRun { run: RunId(77), sender: String::new() });
     assert!(matches!(cluster.apply(unknown), Reply::Refused(Refusal::NotFound { .. })));
 }

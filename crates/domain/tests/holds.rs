@@ -16,7 +16,7 @@ fn with_retry(retry: Retry) -> NewJob {
 }
 
 fn end_backoff(cluster: &mut Cluster, job: JobId) -> Reply {
-    cluster.apply(Command::EndBackoff { job })
+    cluster.apply(domain::EndBackoff { job })
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_cancel_ends_a_job_that_waits_for_its_next_try() {
     let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![with_retry(RETRY)])]);
     cluster.finish(job(1, 0), Outcome::Failed);
-    cluster.done(Command::CancelRun { run: RunId(1), force: false });
+    cluster.done(domain::CancelRun { run: RunId(1), force: false });
     assert_eq!(cluster.outcome(1), Some(Outcome::Cancelled));
     assert!(cluster.state.backoffs.is_empty());
     assert!(matches!(end_backoff(&mut cluster, job(1, 0)), Reply::Refused(Refusal::NotFound { .. })));
@@ -93,11 +93,11 @@ fn a_paused_run_stays_paused_when_a_wait_is_over() {
     let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![with_retry(RETRY)])]);
     cluster.finish(job(1, 0), Outcome::Failed);
-    cluster.done(Command::PauseRun { run: RunId(1), sender: "ada".to_owned() });
+    cluster.done(domain::PauseRun { run: RunId(1), sender: "ada".to_owned() });
     cluster.now += 10_000;
-    cluster.done(Command::EndBackoff { job: job(1, 0) });
+    cluster.done(domain::EndBackoff { job: job(1, 0) });
     assert_eq!(cluster.states(1), [Held]);
-    cluster.done(Command::ResumeRun { run: RunId(1) });
+    cluster.done(domain::ResumeRun { run: RunId(1) });
     assert_eq!(cluster.states(1), [Queued]);
 }
 
@@ -110,7 +110,7 @@ fn put_environment(cluster: &mut Cluster, name: &str, approval: bool) {
 }
 
 fn review(cluster: &mut Cluster, job: JobId, approve: bool) -> Reply {
-    cluster.apply(Command::ReviewJob { job, approve, sender: "ada".to_owned() })
+    cluster.apply(domain::ReviewJob { job, approve, sender: "ada".to_owned() })
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn held_job_begins_when_its_environment_needs_no_approval_any_more() {
     let mut cluster = Cluster::new();
     for (number, end) in [
         support::put_environment("live", false, None),
-        Command::RemoveEnvironment { repo: REPO, name: "Live".to_owned() },
+        Command::from(domain::RemoveEnvironment { repo: REPO, name: "Live".to_owned() }),
     ]
     .into_iter()
     .enumerate()
@@ -168,7 +168,7 @@ fn job_that_waits_for_a_review_is_cancelled_with_its_repository() {
     let mut cluster = Cluster::new();
     put_environment(&mut cluster, "live", true);
     cluster.push(vec![run(1, vec![deploy(), NewJob::named("b")])]);
-    cluster.done(Command::RemoveRepo { id: REPO });
+    cluster.done(domain::RemoveRepo { id: REPO });
     assert_eq!(cluster.states(1), [Finished(Outcome::Cancelled), Queued]);
     let reason = cluster.state.reasons.get(&job(1, 0)).map(|reason| reason.to_string());
     assert!(reason.is_some_and(|reason| reason.contains("repository was removed")));
@@ -178,10 +178,8 @@ fn job_that_waits_for_a_review_is_cancelled_with_its_repository() {
 #[test]
 fn variables_and_environments_have_limits_that_are_named() {
     let mut cluster = Cluster::new();
-    let variable = |name: &str, bytes: usize| Command::PutVariable {
-        repo: REPO,
-        name: name.to_owned(),
-        value: "x".repeat(bytes),
+    let variable = |name: &str, bytes: usize| {
+        Command::from(domain::PutVariable { repo: REPO, name: name.to_owned(), value: "x".repeat(bytes) })
     };
     let environment = |name: &str| support::put_environment(name, true, None);
     for (bad, field) in [
@@ -210,8 +208,8 @@ fn variables_and_environments_have_limits_that_are_named() {
     cluster.done(variable("A", 1));
     cluster.done(variable("F", 17 * 1024));
     assert_eq!(cluster.state.variables_of(REPO).count(), 6);
-    cluster.done(Command::RemoveVariable { repo: REPO, name: "F".to_owned() });
-    cluster.done(Command::RemoveRepo { id: REPO });
+    cluster.done(domain::RemoveVariable { repo: REPO, name: "F".to_owned() });
+    cluster.done(domain::RemoveRepo { id: REPO });
     assert!(cluster.state.variables.is_empty() && cluster.state.environments.is_empty());
 }
 
@@ -238,7 +236,7 @@ fn a_spread_run_takes_another_node_for_each_of_its_jobs() {
         cluster.push(vec![run(1, vec![NewJob { resources: resources(500), ..NewJob::named("other") }])]);
         let placement = Placement { job: job(1, 0), number: 1, node: NodeId(2) };
         let placed = Reply::Placed { placed: 1, refused: Vec::new() };
-        assert_eq!(cluster.apply(Command::Place { placements: vec![placement] }), placed);
+        assert_eq!(cluster.apply(domain::Place { placements: vec![placement] }), placed);
         let jobs = ["a", "b"].map(|key| NewJob { spread, resources: resources(100), ..NewJob::named(key) });
         cluster.push(vec![run(2, jobs.into())]);
         let plan = cluster.plan();

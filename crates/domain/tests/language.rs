@@ -74,16 +74,18 @@ fn an_undecided_job_becomes_what_the_verdict_says_and_is_undecided_again_in_a_re
     assert_eq!(cluster.states(1)[1], Deciding);
     let specs = vec![SpecBytes(Arc::from([9u8]))];
     let jobs = matrix(false, 0).into_iter().filter(|job| job.key != "after").collect();
-    cluster.done(Command::DecideJob { job: job(1, 1), verdict: Verdict::Become { jobs, specs } });
+    cluster.done(domain::DecideJob { job: job(1, 1), verdict: Verdict::Become { jobs, specs } });
     assert_eq!(cluster.states(1)[1..], [Open, Waiting(1), Queued, Queued, Queued]);
     (3..6).for_each(|index| cluster.finish(job(1, index), Outcome::Succeeded));
     cluster.finish(job(1, 2), Outcome::Succeeded);
     assert_eq!(cluster.outcome(1), Some(Outcome::Succeeded));
-    cluster.reply(Command::Rerun { id: RunId(2), of: RunId(1), sender: "s".to_owned(), key: String::new() });
+    cluster.reply(
+        domain::Rerun { id: RunId(2), of: RunId(1), sender: "s".to_owned(), key: String::new() }.into(),
+    );
     assert_eq!(cluster.states(2), [Queued, Waiting(1), Waiting(1)]);
     cluster.finish(job(2, 0), Outcome::Succeeded);
     let reason = "ci.yml:3:1: no".to_owned();
-    cluster.done(Command::DecideJob { job: job(2, 1), verdict: Verdict::Fail { reason: reason.clone() } });
+    cluster.done(domain::DecideJob { job: job(2, 1), verdict: Verdict::Fail { reason: reason.clone() } });
     assert_eq!(cluster.state.reasons.get(&job(2, 1)).map(|why| why.to_string()), Some(reason));
     assert_eq!(cluster.outcome(2), Some(Outcome::Failed));
 }
@@ -112,7 +114,7 @@ fn one_of_a_concurrency_group_runs_and_one_or_all_wait() {
     for id in 5..=6 {
         cluster.push(vec![grouped(id, false, true)]);
     }
-    cluster.done(Command::CancelRun { run: RunId(4), force: false });
+    cluster.done(domain::CancelRun { run: RunId(4), force: false });
     assert_eq!((cluster.states(5), cluster.states(6)), (vec![Queued], vec![Held]), "in their order");
 }
 
@@ -134,7 +136,7 @@ fn a_run_from_a_fork_waits_for_approval() {
     cluster.event(fork, vec![run(1, vec![NewJob::named("a")])], None);
     assert_eq!(cluster.states(1), [Held]);
     assert_eq!(cluster.state.hold(job(1, 0)).map(|hold| hold.as_str().contains("approval")), Some(true));
-    cluster.done(Command::ApproveRun { run: RunId(1), sender: "ada".to_owned() });
+    cluster.done(domain::ApproveRun { run: RunId(1), sender: "ada".to_owned() });
     assert_eq!(cluster.states(1), [Queued]);
     assert!(cluster.state.approved.get(&RunId(1)).is_some_and(|who| &**who == "ada"));
 }
@@ -165,13 +167,15 @@ fn triggers() -> Triggers {
 fn each_scheduled_time_is_accepted_only_once() {
     let mut cluster = Cluster::new();
     cluster.event(Event::of(EventKind::Push), Vec::new(), Some(triggers()));
-    let tick = |id: u128, due: u64| Command::Tick {
-        id: DeliveryId(id),
-        repo: REPO,
-        path: "n.yml".to_owned(),
-        cron: "0 2 * * *".to_owned(),
-        zone: String::new(),
-        due: Timestamp(due),
+    let tick = |id: u128, due: u64| {
+        Command::from(domain::Tick {
+            id: DeliveryId(id),
+            repo: REPO,
+            path: "n.yml".to_owned(),
+            cron: "0 2 * * *".to_owned(),
+            zone: String::new(),
+            due: Timestamp(due),
+        })
     };
     assert!(
         matches!(cluster.apply(tick(900, 900_000)), Reply::Refused(Refusal::AlreadyDone { .. })),
@@ -208,7 +212,7 @@ fn schedules_that_come_at_the_same_time_each_have_their_delivery() {
     cluster.event(Event::of(EventKind::Push), Vec::new(), Some(triggers));
     let mut tick = |id: u128, Schedule { path, cron, zone, .. }: Schedule, due: u64| {
         let (id, due) = (DeliveryId(id), Timestamp(due));
-        cluster.apply(Command::Tick { id, repo: REPO, path, cron, zone, due })
+        cluster.apply(domain::Tick { id, repo: REPO, path, cron, zone, due })
     };
     for (id, schedule) in (901..).zip(all.clone()) {
         let made = tick(id, schedule, 2_000_000);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use domain::JobState::{Finished, Queued};
 use domain::limits::MISSING_LABELS_MILLIS;
 use domain::{
-    Capacity, Command, ExpireJobs, Machine, NewJob, NodeFacts, Outcome, Policy, PutPolicy, RerunScope,
-    Resources, RunId, RunKey, Timestamp,
+    Capacity, ExpireJobs, Machine, NewJob, NodeFacts, Outcome, Policy, PutPolicy, RerunScope, Resources,
+    RunId, RunKey, Timestamp,
 };
 
 use crate::support::{Cluster, NODE, START, job, node_facts, rerun, run, submit};
@@ -87,7 +87,7 @@ fn workflow_job_fails_after_a_day_without_a_member_that_has_its_labels() {
     let why = cluster.why(job(1, 0)).expect("it waits").to_string();
     assert!(why.contains("[missing_labels]"), "{why}");
     // A lost node may come back.
-    cluster.reply(Command::LoseNode { node: NODE, boot: domain::BootId(1) });
+    cluster.reply(domain::LoseNode { node: NODE, boot: domain::BootId(1) }.into());
     let (due, all) =
         (START + MISSING_LABELS_MILLIS, || ExpireJobs { jobs: vec![job(1, 0), job(1, 1), job(2, 0)] });
     cluster.at(due - 1).done(all());

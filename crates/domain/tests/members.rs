@@ -12,17 +12,17 @@ const HASH_BEFORE_JOIN_TOKENS: u64 = 8_201_974_212_515_348_757;
 /// Creates a join token that lasts an hour.
 fn create_join_token(cluster: &mut Cluster) {
     let expires_at = Timestamp(cluster.now + HOUR);
-    cluster.done(Command::CreateJoinToken { id: TokenId(1), name: "t".to_owned(), hash: TOKEN, expires_at });
+    cluster.done(domain::CreateJoinToken { id: TokenId(1), name: "t".to_owned(), hash: TOKEN, expires_at });
 }
 
 fn join(node: u64, name: &str) -> Command {
-    Command::Join {
+    Command::from(domain::Join {
         token_hash: TOKEN,
         node: NodeId(node),
         name: name.parse().expect("a good name"),
         cluster_addr: "h:1".to_owned(),
         request: [node as u8; 32],
-    }
+    })
 }
 
 fn register(node: u64, name: &str) -> Command {
@@ -31,7 +31,7 @@ fn register(node: u64, name: &str) -> Command {
 }
 
 fn remove(node: u64, name: &str) -> Command {
-    Command::RemoveMember { node: NodeId(node), name: name.parse().expect("a good name") }
+    Command::from(domain::RemoveMember { node: NodeId(node), name: name.parse().expect("a good name") })
 }
 
 #[test]
@@ -43,14 +43,14 @@ fn a_join_token_lets_one_node_in_and_the_same_request_again() {
     cluster.done(join(1, "one"));
     assert!(cluster.refused(join(2, "two")).contains("used already"));
     let mut forged = join(1, "one");
-    if let Command::Join { request, .. } = &mut forged {
+    if let Command::Join(domain::Join { request, .. }) = &mut forged {
         *request = [9; 32];
     }
     assert!(cluster.refused(forged).contains("used already"));
     // An interrupted join may be repeated after the token has expired, because the token was used in time.
     cluster.now += 2 * HOUR;
     cluster.done(join(1, "one"));
-    assert!(cluster.refused(Command::RevokeToken { id: TokenId(1) }).contains("used already"));
+    assert!(cluster.refused(domain::RevokeToken { id: TokenId(1) }).contains("used already"));
     assert_eq!(cluster.state.member_name(NodeId(1)).map(ToString::to_string).as_deref(), Some("one"));
 }
 
@@ -60,7 +60,7 @@ fn a_token_that_ran_out_or_was_revoked_lets_nobody_in() {
     create_join_token(&mut cluster);
     cluster.now += HOUR;
     assert!(cluster.refused(join(1, "one")).contains("expired"));
-    cluster.done(Command::RevokeToken { id: TokenId(1) });
+    cluster.done(domain::RevokeToken { id: TokenId(1) });
     assert!(cluster.refused(join(1, "one")).contains("no join token"));
     assert!(cluster.state.admitted.is_empty());
 }
@@ -70,8 +70,12 @@ fn invalid_join_fields_are_refused_by_name() {
     let mut cluster = Cluster::default();
     let mut refused = |name: &str, lasts: u64| {
         let expires_at = Timestamp(lasts);
-        let made =
-            Command::CreateJoinToken { id: TokenId(1), name: name.to_owned(), hash: TOKEN, expires_at };
+        let made = Command::from(domain::CreateJoinToken {
+            id: TokenId(1),
+            name: name.to_owned(),
+            hash: TOKEN,
+            expires_at,
+        });
         cluster.refused(made)
     };
     assert!(refused("", HOUR).starts_with("name"));
@@ -80,7 +84,7 @@ fn invalid_join_fields_are_refused_by_name() {
     assert!(refused("t", limits::MAX_JOIN_TOKEN_MILLIS + 1).starts_with("expires_in_seconds"));
     create_join_token(&mut cluster);
     let mut long = join(1, "one");
-    if let Command::Join { cluster_addr, .. } = &mut long {
+    if let Command::Join(domain::Join { cluster_addr, .. }) = &mut long {
         *cluster_addr = "x".repeat(limits::MAX_ADDRESS_BYTES + 1);
     }
     assert!(cluster.refused(long).starts_with("cluster.advertise"));
@@ -95,7 +99,7 @@ fn join_tokens_are_bounded_in_number_and_forgotten_a_day_after_their_end() {
         let mut hash = [0; 32];
         hash[..16].copy_from_slice(&number.to_le_bytes());
         let expires_at = Timestamp(now + HOUR);
-        Command::CreateJoinToken { id: TokenId(number), name: "t".to_owned(), hash, expires_at }
+        Command::from(domain::CreateJoinToken { id: TokenId(number), name: "t".to_owned(), hash, expires_at })
     };
     for number in 1..=many {
         cluster.done(made(number, 0));
@@ -127,7 +131,8 @@ fn node_name_is_reusable_only_after_removal_and_an_id_never() {
 #[test]
 fn recovery_keeps_the_state_under_a_new_id_and_removes_all_others() {
     let mut cluster = Cluster::default();
-    let init = Command::InitCluster { cluster: ClusterId(1), token: TokenId(9), token_hash: [9; 32] };
+    let init =
+        Command::from(domain::InitCluster { cluster: ClusterId(1), token: TokenId(9), token_hash: [9; 32] });
     cluster.done(init);
     cluster.done(register(1, "one"));
     cluster.done(register(2, "two"));
@@ -152,7 +157,8 @@ fn recovery_keeps_the_state_under_a_new_id_and_removes_all_others() {
 #[test]
 fn a_state_without_members_has_the_hash_it_had_before_there_were_any() {
     let mut cluster = Cluster::default();
-    let init = Command::InitCluster { cluster: ClusterId(1), token: TokenId(9), token_hash: [9; 32] };
+    let init =
+        Command::from(domain::InitCluster { cluster: ClusterId(1), token: TokenId(9), token_hash: [9; 32] });
     cluster.done(init);
     // The previous version computed this hash. This version must be able to read its snapshots.
     assert_eq!(cluster.state.hash(), HASH_BEFORE_JOIN_TOKENS);

@@ -42,7 +42,7 @@ impl Cluster {
         let delivery = self.accept(self.index.into(), event.clone());
         let new = NewRun { path: "ci.yml".to_owned(), ..run(id, vec![NewJob::named("test")]) };
         let mut command = expanded(self.assign(delivery), vec![new], None, None);
-        if let Command::ExpandDelivery { git_ref, .. } = &mut command {
+        if let Command::ExpandDelivery(domain::ExpandDelivery { git_ref, .. }) = &mut command {
             *git_ref = event.git_ref;
         }
         self.done(command);
@@ -66,7 +66,7 @@ fn each_failure_and_the_first_success_after_it_are_told() {
     for (id, outcome) in (1..).zip([Succeeded, Cancelled, Failed, TimedOut, Cancelled, Succeeded, Succeeded])
     {
         cluster.ran(id, push_to_main(), outcome);
-        cluster.done(Command::ForgetRuns { runs: vec![RunId(id)] });
+        cluster.done(domain::ForgetRuns { runs: vec![RunId(id)] });
     }
     assert_eq!(["all", "red", "green"].map(|rule| cluster.told(rule)), [&[3, 4, 6][..], &[3, 4], &[6]]);
 }
@@ -82,7 +82,7 @@ fn older_run_changes_nothing_about_a_later_result() {
     cluster.ran(6, push_to_main(), Failed);
     for (id, of) in [(7, 3), (8, 6)] {
         cluster.reply(rerun(id, of, RerunScope::Failed).into());
-        cluster.done(Command::ForgetRuns { runs: vec![RunId(of)] });
+        cluster.done(domain::ForgetRuns { runs: vec![RunId(of)] });
         cluster.finish(job(id, 0), Succeeded);
     }
     let told: Vec<_> =
@@ -155,7 +155,7 @@ fn messages_and_results_are_bounded_and_leave_with_their_owners() {
         (Some(now), Some((now, "503".into())), dropped as u64)
     );
     cluster.done(RemoveRule { name: id.rule });
-    cluster.done(Command::RemoveRepo { id: support::REPO });
+    cluster.done(domain::RemoveRepo { id: support::REPO });
     assert!(cluster.state.notifications.is_empty() && cluster.state.latest_results.is_empty());
 }
 
@@ -163,7 +163,7 @@ fn messages_and_results_are_bounded_and_leave_with_their_owners() {
 fn rule_for_another_repository_gets_nothing() {
     let mut cluster = cluster();
     let mut other = support::put_repo(domain::RepoId(2), "https://example.com/other", None);
-    if let Command::PutRepo { name, .. } = &mut other {
+    if let Command::PutRepo(domain::PutRepo { name, .. }) = &mut other {
         *name = "other".parse().expect("a good name");
     }
     cluster.reply(other);

@@ -17,7 +17,7 @@ fn defer(cluster: &mut Cluster, id: u128) {
     let (delivery, fence) = cluster.assign(DeliveryId(id));
     let reason = "the git server is down".to_owned();
     let not_before = Timestamp(cluster.now + 300_000);
-    cluster.done(Command::DeferDelivery { delivery, fence, reason, not_before });
+    cluster.done(domain::DeferDelivery { delivery, fence, reason, not_before });
 }
 
 fn grouped(id: u128, queue_all: bool) -> NewRun {
@@ -54,7 +54,9 @@ fn an_older_push_that_comes_late_does_not_end_the_newer_ones_run() {
         (Some(Outcome::Cancelled), Some(Outcome::Succeeded))
     );
     // A rerun always runs, whatever came later.
-    cluster.reply(Command::Rerun { id: RunId(5), of: RunId(3), sender: "me".to_owned(), key: String::new() });
+    cluster.reply(
+        domain::Rerun { id: RunId(5), of: RunId(3), sender: "me".to_owned(), key: String::new() }.into(),
+    );
     assert_eq!(cluster.states(5), [JobState::Queued]);
 }
 
@@ -76,7 +78,7 @@ fn first_release_keeps_its_behaviour() {
     accept(&mut cluster, 1);
     assert_eq!(*cluster.state.deliveries.get(&DeliveryId(1)).expect("it is there").accepted, 0);
     defer(&mut cluster, 1);
-    let early = Command::AssignExpansion { delivery: DeliveryId(1), node: NODE };
+    let early = Command::from(domain::AssignExpansion { delivery: DeliveryId(1), node: NODE });
     assert!(matches!(cluster.apply(early), Reply::Refused(_)));
     accept(&mut cluster, 2);
     cluster.expand(DeliveryId(2), vec![grouped(2, false)], None);
@@ -124,7 +126,7 @@ fn a_cancelled_job_says_who_or_which_run_ended_it() {
         "{}",
         reason(&cluster, 1)
     );
-    let cancel = Command::CancelRun { run: RunId(2), force: false };
+    let cancel = Command::from(domain::CancelRun { run: RunId(2), force: false });
     assert_eq!(cluster.apply_by(7, cancel), Reply::Done);
     assert_eq!(reason(&cluster, 2), "token:ada cancelled its run");
 }
@@ -155,7 +157,7 @@ fn runs_are_numbered_for_each_workflow_without_reusing_numbers() {
         ((3, 3), (4, 3), (5, 4))
     );
     // A repository that is registered now begins with 1.
-    cluster.done(Command::RemoveRepo { id: REPO });
+    cluster.done(domain::RemoveRepo { id: REPO });
     assert_eq!(cluster.state.workflow_runs.len(), 0);
     assert_eq!(cluster.state.next_of_workflow(REPO, "a.yml"), 1);
 }
@@ -172,7 +174,7 @@ fn a_run_of_a_fork_is_not_ended_by_a_newer_one_that_nobody_approved() {
         let delivery = cluster.accept(id, event);
         cluster.expand(delivery, vec![grouped(id, false)], None);
     }
-    let approve = |run| Command::ApproveRun { run: RunId(run), sender: "me".to_owned() };
+    let approve = |run| Command::from(domain::ApproveRun { run: RunId(run), sender: "me".to_owned() });
     cluster.done(approve(1));
     assert_eq!((cluster.states(1), cluster.states(2)), (vec![JobState::Queued], vec![JobState::Held]));
     cluster.done(approve(2));
@@ -184,10 +186,10 @@ fn a_delivery_whose_node_is_lost_keeps_its_place() {
     let mut cluster = Cluster::of_second_release();
     accept(&mut cluster, 1);
     let accepted = cluster.now;
-    cluster.done(Command::AssignExpansion { delivery: DeliveryId(1), node: NODE });
+    cluster.done(domain::AssignExpansion { delivery: DeliveryId(1), node: NODE });
     cluster.now += 20_000;
     let boot = cluster.state.nodes.get(&NODE).expect("it is there").boot;
-    cluster.done(Command::LoseNode { node: NODE, boot });
+    cluster.done(domain::LoseNode { node: NODE, boot });
     let delivery = cluster.state.deliveries.get(&DeliveryId(1)).expect("it is there");
     let is_at = |at| matches!(delivery.state, DeliveryState::Pending { not_before, .. } if not_before == Timestamp(at));
     assert!(is_at(accepted), "{:?}", delivery.state);

@@ -1,8 +1,8 @@
 //! Artifacts, logs and their copies in the state.
 
 use domain::{
-    AddCopies, AttemptId, Blob, BootId, Command, DropCopies, ExpireArtifacts, FreeSlot, JobId, NewJob,
-    NodeFacts, NodeId, Outcome, Pack, Place, PutArtifact, Replicas, RerunScope, Retry, RunId, SealLogs,
+    AddCopies, AttemptId, Blob, BootId, Command, CopyLocation, DropCopies, ExpireArtifacts, FreeSlot, JobId,
+    NewJob, NodeFacts, NodeId, Outcome, Pack, PutArtifact, Replicas, RerunScope, Retry, RunId, SealLogs,
     SealedLog,
 };
 
@@ -13,8 +13,8 @@ fn blob(n: u8) -> Blob {
     Blob { digest: [n; 32], size: 10 }
 }
 
-fn at(nodes: &[u64]) -> Vec<Place> {
-    nodes.iter().map(|n| Place::Node(NodeId(*n))).collect()
+fn at(nodes: &[u64]) -> Vec<CopyLocation> {
+    nodes.iter().map(|n| CopyLocation::Node(NodeId(*n))).collect()
 }
 
 /// Nodes in these zones. The first one runs the jobs `a` and `b`.
@@ -125,9 +125,9 @@ fn log_of_a_lost_attempt_is_the_longest_that_any_node_has() {
     let mut cluster = running(&["a", "a", "b"]);
     let attempt = AttemptId { job: job(1, 0), number: 1 };
     assert_eq!(cluster.state.open_logs.get(&attempt), Some(&Some(NodeId(3))));
-    cluster.done(Command::LoseNode { node: NodeId(3), boot: BootId(1) });
+    cluster.done(domain::LoseNode { node: NodeId(3), boot: BootId(1) });
     assert_eq!(cluster.state.open_logs.get(&attempt), Some(&Some(NodeId(2))));
-    cluster.done(Command::LoseNode { node: NODE, boot: BootId(1) });
+    cluster.done(domain::LoseNode { node: NODE, boot: BootId(1) });
     for (node, length, longest, is_open) in [(2, 5, 5, true), (3, 2, 5, true), (1, 6, 6, false)] {
         let log = SealedLog { blob: blob(length), frame_bytes: length.into() };
         cluster.done(SealLogs { node: NodeId(node), logs: vec![(attempt, Some(log))] });
@@ -150,12 +150,12 @@ fn reused_artifact_counts_once_and_outlives_its_first_run() {
     cluster.done(PutArtifact { quota: Some(60), ..upload(&cluster, job(2, 1), "report", 3) });
     cluster.finish(job(2, 1), Outcome::Failed);
     cluster.reply(rerun(3, 2, RerunScope::Failed).into());
-    cluster.done(Command::ForgetRuns { runs: vec![RunId(1), RunId(2)] });
+    cluster.done(domain::ForgetRuns { runs: vec![RunId(1), RunId(2)] });
     let left: Vec<_> = cluster.state.artifacts_of_run(RunId(3)).values().map(|(_, entry)| **entry).collect();
     assert_eq!((left, cluster.state.places(&blob(1).digest)), (vec![dist], &at(&[1])[..]));
     assert_eq!(cluster.state.artifact_bytes.get(&Some(support::REPO)), Some(&20));
     cluster.finish(job(3, 1), Outcome::Succeeded);
-    cluster.done(Command::ForgetRuns { runs: vec![RunId(3)] });
+    cluster.done(domain::ForgetRuns { runs: vec![RunId(3)] });
     assert!(cluster.state.copies.is_empty() && cluster.state.artifact_bytes.is_empty());
 }
 
@@ -171,7 +171,7 @@ fn only_output_without_any_copy_is_forgotten() {
     cluster.done(SealLogs { node: NODE, logs: vec![(attempt, Some(log))] });
     cluster.done(DropCopies { node: NODE, digests: vec![[1; 32], [3; 32]], keep: None });
     // A lost node may come back with its copies.
-    cluster.done(Command::LoseNode { node: NODE, boot: BootId(1) });
+    cluster.done(domain::LoseNode { node: NODE, boot: BootId(1) });
     let artifacts = [(attempt, "lost".to_owned())].into();
     assert_eq!(cluster.state.lost_output(), domain::LostOutput { logs: vec![attempt], artifacts, caches: 0 });
     cluster.done(domain::ForgetLostOutput);
@@ -180,6 +180,6 @@ fn only_output_without_any_copy_is_forgotten() {
     // A copy that turns up after all counts again.
     let is_forgotten = |cluster: &Cluster| cluster.state.copies.get(&[3; 32]).map(|copies| *copies.forgotten);
     assert_eq!(is_forgotten(&cluster), Some(true));
-    cluster.done(AddCopies { copies: vec![([3; 32], Place::Node(NodeId(2)))] });
+    cluster.done(AddCopies { copies: vec![([3; 32], CopyLocation::Node(NodeId(2)))] });
     assert_eq!(is_forgotten(&cluster), Some(false));
 }

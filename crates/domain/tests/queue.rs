@@ -267,7 +267,7 @@ fn warm_nodes_are_preferred_until_they_are_much_busier() {
         used_at: at,
         trust: None.into(),
     };
-    cluster.done(Command::PutCache { repo: REPO, entry, most_bytes: 9 });
+    cluster.done(domain::PutCache { repo: REPO, entry, most_bytes: 9 });
     cluster.add(REPO, 1..=4, &NewJob { image: Some("rust:1".into()).into(), ..plain(0, 1) });
     assert_eq!(cluster.planned_nodes(), [3, 2, 3, 1]);
 }
@@ -338,7 +338,7 @@ fn a_planner_that_has_forgotten_shapes_plans_like_a_new_one() {
         });
         cluster.push(vec![run(id.into(), jobs.collect())]);
         assert_eq!(planner.plan(&cluster.state, &all, cluster.state.now), cluster.plan());
-        cluster.done(Command::CancelRun { run: RunId(id.into()), force: true });
+        cluster.done(domain::CancelRun { run: RunId(id.into()), force: true });
     }
 }
 

@@ -38,7 +38,7 @@ fn next_release_is_the_lowest_of_all_nodes() {
 #[test]
 fn lost_and_unregistered_nodes_hold_the_release_back() {
     let mut cluster = registered(&["0.2.0", "0.1.0"]);
-    cluster.done(Command::LoseNode { node: NodeId(2), boot: BootId(1) });
+    cluster.done(domain::LoseNode { node: NodeId(2), boot: BootId(1) });
     assert_eq!(cluster.state.next_release(), None);
     cluster.register(node_facts(2, "0.2.1"));
     assert_eq!(cluster.state.next_release(), Some(SECOND));

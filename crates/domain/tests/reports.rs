@@ -67,7 +67,7 @@ fn time_never_goes_back_and_a_wrong_clock_places_no_job_twice() {
     }
     // The job stays placed under its fence, whatever the time, and cannot be placed again.
     let again = Placement { job: JOB, number: 2, node: NodeId(2) };
-    let reply = cluster.at(0).apply(Command::Place { placements: vec![again] });
+    let reply = cluster.at(0).apply(domain::Place { placements: vec![again] });
     assert!(matches!(reply, Reply::Placed { placed: 0, .. }), "{reply:?}");
     assert_eq!(cluster.at(0).apply(started(ATTEMPT, fence, 1)), Reply::Done);
     cluster.at(3 * HOUR).register(node_facts(1, "0.1.0"));
@@ -77,11 +77,12 @@ fn time_never_goes_back_and_a_wrong_clock_places_no_job_twice() {
 #[test]
 fn a_node_that_may_run_something_is_removed_only_once_it_is_lost() {
     let (mut cluster, _) = with_a_placed_job();
-    let remove = || Command::RemoveMember { node: NodeId(1), name: "n1".parse().expect("a good name") };
+    let remove =
+        || Command::from(domain::RemoveMember { node: NodeId(1), name: "n1".parse().expect("a good name") });
     let refusal = cluster.refused(remove());
     assert!(refusal.contains("n1 is not lost and has 1 of the cluster's jobs"), "{refusal}");
     assert_eq!(cluster.states(7), [JobState::Placed]);
-    cluster.done(Command::LoseNode { node: NodeId(1), boot: BootId(1) });
+    cluster.done(domain::LoseNode { node: NodeId(1), boot: BootId(1) });
     assert_eq!(cluster.states(7), [JobState::Queued]);
     cluster.done(remove());
 }

@@ -25,7 +25,7 @@ fn matrix(members: &[&str]) -> Vec<NewJob> {
 
 fn become_matrix(cluster: &mut Cluster, job: JobId, members: &[&str]) {
     let NewRun { jobs, specs, .. } = run(0, matrix(members));
-    cluster.done(Command::DecideJob { job, verdict: Verdict::Become { jobs, specs } });
+    cluster.done(domain::DecideJob { job, verdict: Verdict::Become { jobs, specs } });
 }
 
 fn pushed(jobs: Vec<NewJob>) -> Cluster {
@@ -93,7 +93,9 @@ fn dynamic_matrix_is_decided_again_only_if_its_needs_run_again() {
     cluster.finish(job(3, 0), Succeeded);
     assert_eq!(cluster.states(3), [GREEN, Deciding, GREEN, GREEN]);
     assert_eq!(cluster.state.reused.get(&job(3, 3)), Some(&job(1, 5)));
-    cluster.reply(Command::Rerun { id: RunId(4), of: RunId(2), sender: "s".to_owned(), key: String::new() });
+    cluster.reply(
+        domain::Rerun { id: RunId(4), of: RunId(2), sender: "s".to_owned(), key: String::new() }.into(),
+    );
     assert_eq!(cluster.states(4), [Queued, Waiting(1), Deciding]);
     assert!(!cluster.state.first_runs.contains(&RunId(4)));
 }
@@ -106,9 +108,9 @@ fn rerun_of_a_fork_needs_no_approval_but_its_review_and_its_turn() {
     let concurrency = Some(Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: true });
     let new = NewRun { concurrency, ..run(1, vec![needing("build", &[]), ship]) };
     cluster.event(Event { from_fork: true, ..push_to_main() }, vec![new], None);
-    cluster.done(Command::ApproveRun { run: RunId(1), sender: "s".to_owned() });
+    cluster.done(domain::ApproveRun { run: RunId(1), sender: "s".to_owned() });
     cluster.finish(job(1, 0), Succeeded);
-    cluster.done(Command::ReviewJob { job: job(1, 1), approve: true, sender: "s".to_owned() });
+    cluster.done(domain::ReviewJob { job: job(1, 1), approve: true, sender: "s".to_owned() });
     cluster.finish(job(1, 1), Failed);
     for (id, hold) in [(2, Hold::Review), (3, Hold::RunGroup)] {
         cluster.reply(rerun(id, 1, RerunScope::Failed).into());

@@ -68,7 +68,7 @@ fn only_member_follows_its_own_configuration() {
     let mut cluster = with_hours(&[720, 720, 720]);
     announce(&mut cluster, 3, 1);
     for node in [2, 3] {
-        cluster.done(Command::RemoveMember {
+        cluster.done(domain::RemoveMember {
             node: NodeId(node),
             name: format!("n{node}").parse().expect("a name"),
         });

@@ -67,7 +67,14 @@ fn level_follows_from_event_sender_ref_and_cause() {
 fn environment(approval: bool, refs: Option<&[&str]>, wait_seconds: Option<u32>) -> Command {
     let refs = refs.map(|refs| refs.iter().map(|one| (*one).to_owned()).collect()).into();
     let (name, prevent_self_review, wait_seconds) = ("live".to_owned(), None.into(), wait_seconds.into());
-    Command::PutEnvironment { repo: REPO, name, approval, prevent_self_review, refs, wait_seconds }
+    Command::from(domain::PutEnvironment {
+        repo: REPO,
+        name,
+        approval,
+        prevent_self_review,
+        refs,
+        wait_seconds,
+    })
 }
 
 fn deploy() -> NewJob {
@@ -99,16 +106,16 @@ fn wait_timer_runs_once_and_beside_the_review() {
     cluster.done(environment(true, None, Some(60)));
     cluster.push(vec![run(1, vec![deploy()]), run(2, vec![deploy()])]);
     let id = job(1, 0);
-    cluster.at(START + 59_999).done(Command::ReviewJob { job: id, approve: true, sender: "ada".to_owned() });
+    cluster.at(START + 59_999).done(domain::ReviewJob { job: id, approve: true, sender: "ada".to_owned() });
     assert_eq!(cluster.state.hold(id), Some(Hold::WaitTimer));
-    cluster.refused(Command::EndBackoff { job: id });
-    cluster.at(START + 60_000).done(Command::EndBackoff { job: id });
-    cluster.done(Command::PauseRun { run: id.run, sender: "ada".to_owned() });
-    cluster.done(Command::ResumeRun { run: id.run });
-    cluster.done(Command::EndBackoff { job: job(2, 0) });
+    cluster.refused(domain::EndBackoff { job: id });
+    cluster.at(START + 60_000).done(domain::EndBackoff { job: id });
+    cluster.done(domain::PauseRun { run: id.run, sender: "ada".to_owned() });
+    cluster.done(domain::ResumeRun { run: id.run });
+    cluster.done(domain::EndBackoff { job: job(2, 0) });
     assert_eq!([cluster.states(1), cluster.states(2)], [[Queued], [Held]]);
     cluster.finish(id, Outcome::Succeeded);
-    cluster.done(Command::CancelRun { run: job(2, 0).run, force: false });
+    cluster.done(domain::CancelRun { run: job(2, 0).run, force: false });
     assert_eq!((cluster.states(2), cluster.state.wait_timers.len()), (vec![Finished(Outcome::Cancelled)], 0));
 }
 
@@ -119,7 +126,7 @@ fn shorter_wait_timer_applies_to_waiting_jobs() {
     cluster.push(vec![run(1, vec![deploy()])]);
     cluster.done(environment(false, None, Some(60)));
     assert_eq!(cluster.state.backoffs.get(&job(1, 0)).map(|until| until.0), Some(START + 60_000));
-    cluster.done(Command::RemoveEnvironment { repo: REPO, name: "live".to_owned() });
+    cluster.done(domain::RemoveEnvironment { repo: REPO, name: "live".to_owned() });
     assert_eq!(cluster.states(1), [Queued]);
 }
 
@@ -131,21 +138,21 @@ fn limits_outlast_a_new_value_but_not_their_secret() {
     let limit = PutLimitedSecret { repo: REPO, environment: None, name: name.clone(), value: None, limits };
     assert!(cluster.refused(limit.clone()).contains("KEY"));
     cluster.done(PutLimitedSecret { value: Some(value.clone()), ..limit.clone() });
-    cluster.done(Command::PutSecret { repo: REPO, name: name.clone(), value });
+    cluster.done(domain::PutSecret { repo: REPO, name: name.clone(), value });
     assert_eq!(cluster.state.limits_of_secret(REPO, None, "KEY"), Some(&limit.limits));
-    cluster.done(Command::RemoveSecret { repo: REPO, name });
+    cluster.done(domain::RemoveSecret { repo: REPO, name });
     assert!(cluster.state.secret_limits.is_empty());
 }
 
 #[test]
 fn another_source_is_another_repository_unless_it_was_renamed() {
     let mut cluster = Cluster::of_third_release();
-    cluster.done(Command::PutVariable { repo: REPO, name: "A".to_owned(), value: "1".to_owned() });
+    cluster.done(domain::PutVariable { repo: REPO, name: "A".to_owned(), value: "1".to_owned() });
     cluster.done(environment(true, None, None));
     cluster.push(vec![run(1, vec![NewJob::named("a")])]);
     cluster.finish(job(1, 0), Outcome::Failed);
     let mut rename = put_repo(RepoId(2), "https://example.com/o/renamed", None);
-    if let Command::PutRepo { renamed, .. } = &mut rename {
+    if let Command::PutRepo(domain::PutRepo { renamed, .. }) = &mut rename {
         **renamed = true;
     }
     assert_eq!(cluster.reply(rename), Reply::Repo { id: REPO, existed: true });

@@ -1,25 +1,42 @@
 //! Holds runs from forks until somebody approves them.
 
-use super::{Answer, Applying, not_found, wrong_state};
-use crate::{Reply, RunChange, RunId, limits, shared};
+use serde::{Deserialize, Serialize};
 
-impl Applying<'_> {
-    pub(super) fn approve_run(&mut self, id: RunId, sender: &str) -> Answer {
-        let run = self.state.runs.get(&id).ok_or_else(|| not_found("run", id))?;
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
+use crate::{Authority, Reply, Right, RunChange, RunId, limits, shared};
+
+/// Approves a run, which can then begin. Succeeds if the run does not wait for an approval. Refused if it
+/// is finished.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApproveRun {
+    pub run: RunId,
+    pub sender: String,
+}
+
+impl ApplyCommand for ApproveRun {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { run: id, ref sender } = *self;
+        let run = context.state.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_some() {
             return Err(wrong_state(format!("run {id}"), "finished", "approving it"));
         }
-        if self.state.unapproved.remove(&id).is_some() {
-            self.state.approved.insert(id, shared(sender));
-            self.run_changed(id, RunChange::Approved);
+        if context.state.unapproved.remove(&id).is_some() {
+            context.state.approved.insert(id, shared(sender));
+            context.run_changed(id, RunChange::Approved);
             // Join the concurrency group only now, so that an unapproved run blocks nobody.
-            self.claim_of_run(id);
-            self.notice(id, None);
-            self.settle(id);
+            context.claim_of_run(id);
+            context.notice(id, None);
+            context.settle(id);
         }
         Ok(Reply::Done)
     }
+}
 
+impl ApplyContext<'_> {
     /// Cancels the oldest unapproved run if there are too many, so that strangers cannot fill the queue.
     pub(super) fn make_room_for_unapproved(&mut self, new: RunId) {
         let repo = |id: &RunId| self.state.runs.get(id).and_then(|run| run.repo);

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, invalid, not_found};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
     ArtifactEntry, ArtifactKey, AttemptId, Authority, ClusterState, Fence, JobId, NodeId, Outcome, Pack,
-    Refusal, Release, Reply, RepoId, RunId, limits, shared,
+    Refusal, Reply, RepoId, RunId, limits, shared,
 };
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
@@ -19,7 +18,7 @@ const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 pub struct PutArtifact {
     pub attempt: AttemptId,
     pub fence: Fence,
-    /// Runs the attempt and has the blobs.
+    /// The node that runs the attempt and has the blobs.
     pub node: NodeId,
     pub name: Arc<str>,
     /// Unique within the attempt. An upload that is repeated, for example after a restart of the node, has the
@@ -27,7 +26,7 @@ pub struct PutArtifact {
     pub upload: u64,
     /// Boxed, because the largest command sets the size of all.
     pub pack: Box<Pack>,
-    /// Whether the name may be in use in the run.
+    /// Whether it may replace an artifact of the run with the same name.
     pub overwrite: bool,
     /// None keeps the artifact as long as its run.
     pub retention_days: Option<u32>,
@@ -35,18 +34,14 @@ pub struct PutArtifact {
     pub quota: Option<u64>,
 }
 
-impl Later for PutArtifact {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for PutArtifact {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        applying.check_open(self.attempt, self.fence, self.node)?;
-        let (state, key) = (&mut *applying.state, (self.attempt, Arc::clone(&self.name)));
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.check_open(self.attempt, self.fence, self.node)?;
+        let (state, key) = (&mut *context.state, (self.attempt, Arc::clone(&self.name)));
         let replaced = state.artifacts.get(&key).copied();
         if replaced.is_some_and(|entry| entry.upload == self.upload) {
             return Ok(Reply::Done);
@@ -54,7 +49,7 @@ impl Later for PutArtifact {
         self.check_name(state)?;
         self.check_room(state, replaced)?;
         let entry = ArtifactEntry {
-            id: applying.fence.0,
+            id: context.fence.0,
             upload: self.upload,
             pack: *self.pack,
             created_at: state.now,
@@ -116,18 +111,14 @@ pub struct DeleteArtifact {
     pub name: Arc<str>,
 }
 
-impl Later for DeleteArtifact {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for DeleteArtifact {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        applying.check_open(self.attempt, self.fence, self.node)?;
-        let (state, run) = (&mut *applying.state, self.attempt.job.run);
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.check_open(self.attempt, self.fence, self.node)?;
+        let (state, run) = (&mut *context.state, self.attempt.job.run);
         if !state.artifacts_of_run(run).contains_key(&*self.name) {
             return Err(not_found("artifact", &self.name));
         }
@@ -136,27 +127,23 @@ impl Later for DeleteArtifact {
     }
 }
 
-/// Removes those of these artifacts that have expired.
+/// Removes the listed artifacts if they have expired.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpireArtifacts {
     pub artifacts: Vec<ArtifactKey>,
 }
 
-impl Later for ExpireArtifacts {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for ExpireArtifacts {
     fn authority(&self) -> Authority {
         Authority::Leader
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let state = &mut *applying.state;
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
         for key in &self.artifacts {
             let Some(last) = state.artifacts.get(key).copied() else { continue };
             if last.expires_at.is_some_and(|at| at <= state.now) {
-                // Otherwise an artifact that it has overwritten would be seen again.
+                // Also remove the older uploads that it replaced, or they would reappear.
                 state.remove_artifacts(key.0.job.run, |name, id| name == &*key.1 && id <= last.id);
             }
         }
@@ -217,7 +204,7 @@ impl ClusterState {
         }
     }
 
-    /// Removes the artifacts of lost attempts that have no copy left. Nobody was promised them, so they must not
+    /// Removes the artifacts of lost attempts that have no copy left. They were never acknowledged, so they must not
     /// count as lost data.
     pub(super) fn forget_uncopied_uploads(&mut self) {
         for (key, entry) in self.artifacts.clone().iter() {
@@ -229,7 +216,7 @@ impl ClusterState {
         }
     }
 
-    /// Gives the artifacts of an attempt to another one of the same repository, too.
+    /// Shares an attempt's artifacts with another attempt of the same repository.
     pub(super) fn share_artifacts(&mut self, from: AttemptId, to: AttemptId) {
         let all: Vec<_> = self.artifacts_of(from).map(|(name, entry)| (shared(name), *entry)).collect();
         for (name, entry) in all {

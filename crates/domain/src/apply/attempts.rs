@@ -1,9 +1,9 @@
 //! Ends attempts, and queues jobs again whose attempt was lost.
 
-use super::{Applying, clipped};
+use super::{ApplyContext, clipped};
 use crate::{Effect, JobId, JobState, Outcome};
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     /// Ends an attempt because its node is gone or in trouble. The job returns to the front of the queue,
     /// unless it was cancelled or has been lost too often. (A job that is lost often may itself be what
     /// breaks the nodes.)

@@ -2,27 +2,22 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying};
-use crate::{Authority, NodeId, Release, Reply};
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{Authority, NodeId, Reply};
 
-/// A node has sent a whole backup.
+/// Records that a node has delivered a complete backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordBackup {
     pub node: NodeId,
 }
 
-impl Later for RecordBackup {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
-
+impl ApplyCommand for RecordBackup {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        applying.state.last_backup.insert((), applying.state.now);
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.state.last_backup.insert((), context.state.now);
         Ok(Reply::Done)
     }
 }

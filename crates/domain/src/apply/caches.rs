@@ -1,13 +1,40 @@
 //! Caches: stored once, and found by scope and key. They are removed when others need the space, or together
 //! with their last copy.
 
-use super::members::was_removed;
-use super::{Answer, Applying, invalid, not_found};
-use crate::{CacheEntry, CacheId, ClusterState, NodeId, Place, Reply, RepoId, TrustLevel, limits, shared};
+use serde::{Deserialize, Serialize};
 
-impl Applying<'_> {
-    pub(super) fn put_cache(&mut self, repo: RepoId, entry: &CacheEntry, most_bytes: u64) -> Answer {
-        if !self.state.repos.contains(&repo) {
+use super::members::was_removed;
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::{
+    Authority, CacheEntry, CacheId, ClusterState, CopyLocation, NodeId, Release, Reply, RepoId, Right,
+    TrustLevel, limits, shared,
+};
+
+/// Records a cache that a job saved. An existing cache with the same key stays, unless its node is lost.
+/// If the repository's caches become too large, the least recently used ones are removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutCache {
+    pub repo: RepoId,
+    /// `apply` replaces its times with the replicated time.
+    pub entry: CacheEntry,
+    /// Limit for the size of all caches of the repository.
+    pub most_bytes: u64,
+}
+
+impl ApplyCommand for PutCache {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if self.entry.trust.is_some() { Release::THIRD } else { Release::FIRST }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Node(self.entry.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { repo, ref entry, most_bytes } = *self;
+        if !context.state.repos.contains(&repo) {
             return Err(not_found("repository", repo));
         }
         for (field, text) in [("key", &entry.key), ("scope", &entry.scope)] {
@@ -20,20 +47,63 @@ impl Applying<'_> {
             let why = format!("{} bytes, the limit of the repository is {most_bytes}", entry.size);
             return Err(invalid("size", why));
         }
-        if self.state.removed.contains(&entry.node) {
+        if context.state.removed.contains(&entry.node) {
             return Err(was_removed(entry.node, "keeping a cache"));
         }
         let id = entry.id(repo);
-        if !self.state.has_cache(&id, *entry.trust) {
-            let now = self.state.now;
-            self.state.use_blob(entry.blob(), entry.node);
-            self.remove_cache(&id);
-            self.state.caches.insert(id, CacheEntry { created_at: now, used_at: now, ..entry.clone() });
-            self.make_room(repo, most_bytes);
+        if !context.state.has_cache(&id, *entry.trust) {
+            let now = context.state.now;
+            context.state.use_blob(entry.blob(), entry.node);
+            context.remove_cache(&id);
+            context.state.caches.insert(id, CacheEntry { created_at: now, used_at: now, ..entry.clone() });
+            context.make_room(repo, most_bytes);
         }
         Ok(Reply::Done)
     }
+}
 
+/// Records that a job used a cache.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UseCache {
+    pub repo: RepoId,
+    pub scope: String,
+    pub key: String,
+    pub version: [u8; 32],
+}
+
+impl ApplyCommand for UseCache {
+    fn authority(&self) -> Authority {
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let id = &(self.repo, shared(&self.scope), shared(&self.key), self.version);
+        let now = context.state.now;
+        let used = context.state.caches.update(id, |entry| entry.used_at = now);
+        used.map(|()| Reply::Done).ok_or_else(|| not_found("cache", &id.2))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveCaches {
+    pub repo: RepoId,
+    /// Removes only caches of this scope. Empty for all scopes.
+    pub scope: String,
+    /// Removes only caches whose key starts with this prefix.
+    pub key_prefix: String,
+}
+
+impl ApplyCommand for RemoveCaches {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.remove_caches(self.repo, &self.scope, &self.key_prefix)
+    }
+}
+
+impl ApplyContext<'_> {
     pub(super) fn remove_cache(&mut self, id: &CacheId) {
         if let Some(entry) = self.state.caches.remove(id) {
             self.state.release_blob(entry.blob());
@@ -67,13 +137,7 @@ impl Applying<'_> {
         }
     }
 
-    pub(super) fn use_cache(&mut self, id: &CacheId) -> Answer {
-        let now = self.state.now;
-        let used = self.state.caches.update(id, |entry| entry.used_at = now);
-        used.map(|()| Reply::Done).ok_or_else(|| not_found("cache", &id.2))
-    }
-
-    pub(super) fn remove_caches(&mut self, repo: RepoId, scope: &str, key_prefix: &str) -> Answer {
+    pub(super) fn remove_caches(&mut self, repo: RepoId, scope: &str, key_prefix: &str) -> ApplyResult {
         let wanted =
             |(_, of, key, _): &CacheId| (scope.is_empty() || **of == *scope) && key.starts_with(key_prefix);
         let gone: Vec<_> =
@@ -99,12 +163,12 @@ impl Applying<'_> {
 }
 
 impl ClusterState {
-    /// Whether the cache's bytes are available. A copy on a lost node is not, until it comes back.
+    /// Whether the cache's bytes are available. A copy on a lost node does not count.
     #[must_use]
     pub fn can_be_had(&self, entry: &CacheEntry) -> bool {
         match self.copies.get(&entry.digest) {
             Some(copies) => copies.places.iter().any(|place| self.is_live(*place)),
-            None => self.is_live(Place::Node(entry.node)),
+            None => self.is_live(CopyLocation::Node(entry.node)),
         }
     }
 

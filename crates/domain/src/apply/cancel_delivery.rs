@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, clipped, not_found, wrong_state};
-use crate::{Authority, DeliveryId, DeliveryState, Release, Reply, Right};
+use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, not_found, wrong_state};
+use crate::{Authority, DeliveryId, DeliveryState, Reply, Right};
 
 /// Ends a delivery without runs. What a node still reports about its expansion is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,22 +15,18 @@ pub struct CancelDelivery {
     pub sender: String,
 }
 
-impl Later for CancelDelivery {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
-
+impl ApplyCommand for CancelDelivery {
     fn authority(&self) -> Authority {
         Authority::Person(Right::Submit)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let id = self.delivery;
-        let delivery = applying.state.deliveries.get(&id).ok_or_else(|| not_found("delivery", id))?.clone();
+        let delivery = context.state.deliveries.get(&id).ok_or_else(|| not_found("delivery", id))?.clone();
         match &delivery.state {
             DeliveryState::Pending { .. } | DeliveryState::Expanding { .. } => {
                 let reason = clipped(&format!("cancelled by {}", self.sender));
-                applying.end_delivery(id, &delivery, Arc::new([]), reason);
+                context.end_delivery(id, &delivery, Arc::new([]), reason);
             }
             // Perhaps the same command, sent again after its answer was lost.
             DeliveryState::Expanded { runs, .. } if runs.is_empty() => {}

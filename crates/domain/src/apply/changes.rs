@@ -1,6 +1,6 @@
 //! Records the changes of runs, jobs and nodes.
 
-use super::Applying;
+use super::ApplyContext;
 use crate::{Change, ChangeId, Changed, Job, JobChange, JobId, Node, NodeChange, NodeId, RunChange, RunId};
 
 impl Job {
@@ -9,8 +9,8 @@ impl Job {
     }
 }
 
-impl Applying<'_> {
-    /// For callers that have the record at hand. The functions below look it up.
+impl ApplyContext<'_> {
+    /// Appends a change to this entry's list.
     pub(super) fn changed(&mut self, subject: Changed) {
         let index = self.fence.0;
         let last = self.changes.last().filter(|last| last.id.index == index);

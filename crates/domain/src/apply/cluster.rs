@@ -1,21 +1,39 @@
 //! Initialises the cluster, and recovers it from the state of one node.
 
-use super::{Answer, Applying};
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{
-    ClusterId, ClusterState, Fence, LogIndex, NodeId, NodeName, Refusal, Reply, Right, Timestamp, Token,
-    TokenId,
+    Authority, ClusterId, ClusterState, Fence, LogIndex, NodeId, NodeName, Refusal, Reply, Right, Timestamp,
+    Token, TokenId,
 };
 
-impl Applying<'_> {
-    pub(super) fn init_cluster(&mut self, cluster: ClusterId, token: TokenId, hash: [u8; 32]) -> Answer {
-        if self.state.cluster.is_some() {
+/// The first command of a cluster, proposed by the node that initialises it. Refused if it was applied
+/// before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InitCluster {
+    pub cluster: ClusterId,
+    /// Id of the first admin token.
+    pub token: TokenId,
+    /// SHA-256 of the admin token's secret.
+    pub token_hash: [u8; 32],
+}
+
+impl ApplyCommand for InitCluster {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { cluster, token, token_hash: hash } = *self;
+        if context.state.cluster.is_some() {
             return Err(Refusal::AlreadyDone { what: "initialising the cluster".to_owned() });
         }
-        self.state.cluster = Some(cluster);
+        context.state.cluster = Some(cluster);
         let name = "bootstrap".to_owned();
-        let created_at = self.state.now;
+        let created_at = context.state.now;
         let bootstrap = Token { name, hash, right: Right::Admin, created_at, expires_at: None };
-        self.state.tokens.insert(token, bootstrap);
+        context.state.tokens.insert(token, bootstrap);
         Ok(Reply::Done)
     }
 }
@@ -39,7 +57,7 @@ impl ClusterState {
         let admitted = self.admitted.iter().map(|(id, node)| (*id, node.name.clone()));
         let mut gone: Vec<_> = registered.chain(admitted).collect();
         gone.extend(others.iter().cloned());
-        let mut applying = Applying {
+        let mut context = ApplyContext {
             state: self,
             fence: Fence(index),
             effects: Vec::new(),
@@ -48,8 +66,8 @@ impl ClusterState {
             by: None,
         };
         for (id, name) in gone.iter().filter(|(id, _)| *id != survivor) {
-            if !applying.state.removed.contains(id) {
-                applying.forget_member(*id, name);
+            if !context.state.removed.contains(id) {
+                context.forget_member(*id, name);
             }
         }
     }

@@ -2,35 +2,30 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying};
-use crate::{Authority, Blob, ClusterState, Copies, Digest, NodeId, Place, Release, Replicas, Reply};
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{Authority, Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, Release, Replicas, Reply};
 
 /// Reports new copies. Ignores blobs that nothing uses any more.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddCopies {
-    pub copies: Vec<(Digest, Place)>,
+    pub copies: Vec<(Digest, CopyLocation)>,
 }
 
-impl Later for AddCopies {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for AddCopies {
     /// The node that asked for the copies reports them.
     fn authority(&self) -> Authority {
         Authority::Member
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         for (digest, place) in &self.copies {
-            applying.state.add_copy(digest, *place);
+            context.state.add_copy(digest, *place);
         }
         Ok(Reply::Done)
     }
 }
 
-/// A node gives up copies.
+/// Records that a node deletes its copies of blobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DropCopies {
     pub node: NodeId,
@@ -40,19 +35,15 @@ pub struct DropCopies {
     pub keep: Option<u8>,
 }
 
-impl Later for DropCopies {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for DropCopies {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let state = &mut *applying.state;
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
         for digest in &self.digests {
-            let rest = without(state.places(digest), Place::Node(self.node));
+            let rest = without(state.places(digest), CopyLocation::Node(self.node));
             if self.keep.is_none_or(|keep| Replicas::new(state, keep).are_enough(&rest)) {
                 state.copies.update(digest, |copies| copies.places = rest.into());
             }
@@ -61,7 +52,7 @@ impl Later for DropCopies {
     }
 }
 
-fn without(places: &[Place], gone: Place) -> Vec<Place> {
+fn without(places: &[CopyLocation], gone: CopyLocation) -> Vec<CopyLocation> {
     places.iter().copied().filter(|place| *place != gone).collect()
 }
 
@@ -74,7 +65,7 @@ impl ClusterState {
 
     /// The places that have a blob, including lost nodes.
     #[must_use]
-    pub fn places(&self, digest: &Digest) -> &[Place] {
+    pub fn places(&self, digest: &Digest) -> &[CopyLocation] {
         self.copies.get(digest).map_or(&[], |copies| &copies.places)
     }
 
@@ -93,7 +84,7 @@ impl ClusterState {
         files.chain(self.caches.iter().map(|(_, cache)| (cache.blob(), cache.node)))
     }
 
-    /// Lists what was stored under the first release, so that it gets its copies.
+    /// Indexes the blobs that release 0.1 stored, so that they get replicated.
     pub(super) fn begin_copies(&mut self) {
         let before = self.clone();
         for (blob, node) in before.files_and_caches() {
@@ -112,9 +103,10 @@ impl ClusterState {
         }
         if self.copies.contains(&blob.digest) {
             self.share_blob(blob);
-            self.add_copy(&blob.digest, Place::Node(node));
+            self.add_copy(&blob.digest, CopyLocation::Node(node));
         } else {
-            let places = if self.removed.contains(&node) { [].into() } else { [Place::Node(node)].into() };
+            let places =
+                if self.removed.contains(&node) { [].into() } else { [CopyLocation::Node(node)].into() };
             self.copies
                 .insert(blob.digest, Copies { size: blob.size, places, uses: 1, forgotten: false.into() });
         }
@@ -136,8 +128,8 @@ impl ClusterState {
     }
 
     /// Records a copy, if the blob is in use and the place was not removed.
-    pub(super) fn add_copy(&mut self, digest: &Digest, place: Place) {
-        let was_removed = matches!(place, Place::Node(node) if self.removed.contains(&node));
+    pub(super) fn add_copy(&mut self, digest: &Digest, place: CopyLocation) {
+        let was_removed = matches!(place, CopyLocation::Node(node) if self.removed.contains(&node));
         let known = self.places(digest);
         if !was_removed && let Err(at) = known.binary_search(&place) {
             let places = known[..at].iter().chain([&place]).chain(&known[at..]).copied().collect();
@@ -146,7 +138,7 @@ impl ClusterState {
     }
 
     pub(super) fn forget_copies_of(&mut self, node: NodeId) {
-        let (before, place) = (self.copies.clone(), Place::Node(node));
+        let (before, place) = (self.copies.clone(), CopyLocation::Node(node));
         for (digest, _) in before.iter().filter(|(_, copies)| copies.places.contains(&place)) {
             self.copies.update(digest, |copies| copies.places = without(&copies.places, place).into());
         }

@@ -1,25 +1,53 @@
-//! Accepts each delivery once, and removes those that led to nothing.
+//! Accepts each delivery once, and removes those that started no run.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use super::{Answer, Applying, invalid, not_found};
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
-    Added, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal, Reply, RepoId,
-    TokenId, limits, shared,
+    Added, Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal,
+    Release, Reply, RepoId, Right, TokenId, limits, shared,
 };
 
-impl Applying<'_> {
-    pub(super) fn accept_delivery(
-        &mut self,
-        id: DeliveryId,
-        repo: RepoId,
-        key: &str,
-        digest: [u8; 32],
-        event: &Event,
-        only_path: &str,
-    ) -> Answer {
-        if !self.state.repos.contains(&repo) {
+/// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
+/// delivery.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptDelivery {
+    /// Used only if the delivery is new.
+    pub id: DeliveryId,
+    pub repo: RepoId,
+    /// The forge's delivery id, prefixed by the proposer (`github:<id>`). Empty if there is none.
+    pub key: String,
+    /// SHA-256 over repository, event name and body. Serves as a second key.
+    pub digest: [u8; 32],
+    pub event: Event,
+    /// For a dispatch, run only the workflow at this path. Otherwise empty.
+    pub only_path: String,
+}
+
+impl ApplyCommand for AcceptDelivery {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if self.event.whole.is_empty() { self.event.kind.since() } else { Release::SECOND }
+    }
+
+    fn authority(&self) -> Authority {
+        match self.event.kind {
+            EventKind::WorkflowDispatch | EventKind::RepositoryDispatch | EventKind::AdHoc => {
+                Authority::Person(Right::Submit)
+            }
+            EventKind::Schedule | EventKind::WorkflowRun => Authority::Leader,
+            // The node that received a webhook has already verified its signature.
+            _ => Authority::Member,
+        }
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { id, repo, ref key, digest, ref event, ref only_path } = *self;
+        if !context.state.repos.contains(&repo) {
             return Err(not_found("repository", repo));
         }
         if key.len() > limits::MAX_KEY_BYTES {
@@ -43,7 +71,7 @@ impl Applying<'_> {
         let by_id: Arc<str> = format!("delivery:{repo}:{key}").into();
         let by_body: Arc<str> = format!("body:{repo}:{}", hex(&digest)).into();
         let by_ref: Arc<str> = format!("ref:{repo}:{}", event.git_ref).into();
-        if let Some((known, of)) = self.known_delivery(&by_id).filter(|_| !key.is_empty()) {
+        if let Some((known, of)) = context.known_delivery(&by_id).filter(|_| !key.is_empty()) {
             // An API client that reuses a key claims to repeat the same request.
             let asked = matches!(event.kind, EventKind::WorkflowDispatch | EventKind::RepositoryDispatch);
             if asked && of != digest {
@@ -51,24 +79,26 @@ impl Applying<'_> {
             }
             return Ok(Reply::Delivery { id: known, duplicate: true });
         }
-        if let Some((known, _)) = self.known_delivery(&by_body) {
-            if !self.continues_last_push(known, &by_ref, event) {
+        if let Some((known, _)) = context.known_delivery(&by_body) {
+            if !context.continues_last_push(known, &by_ref, event) {
                 return Ok(Reply::Delivery { id: known, duplicate: true });
             }
-            self.release_key(&by_body, known);
+            context.release_key(&by_body, known);
         }
-        if self.state.deliveries.contains(&id) {
+        if context.state.deliveries.contains(&id) {
             return Err(Refusal::AlreadyDone { what: format!("accepting the delivery {id}") });
         }
         let by_id = Some(by_id).filter(|_| !key.is_empty());
         let by_ref = Some(by_ref).filter(|_| event.kind == EventKind::Push);
         for key in [Some(by_body), by_id, by_ref].into_iter().flatten() {
-            self.remember_key(key, KeyTarget::Delivery(id), digest);
+            context.remember_key(key, KeyTarget::Delivery(id), digest);
         }
-        self.put_delivery(id, (repo, self.by), event.clone(), only_path);
+        context.put_delivery(id, repo, context.by, event.clone(), only_path);
         Ok(Reply::Delivery { id, duplicate: false })
     }
+}
 
+impl ApplyContext<'_> {
     /// Whether a push with a known body is nevertheless a new push. It is if it starts at the commit where
     /// the last push of its ref ended: someone moves a branch back and forth. Otherwise the same push was
     /// sent again.
@@ -95,7 +125,8 @@ impl Applying<'_> {
     pub(super) fn put_delivery(
         &mut self,
         id: DeliveryId,
-        (repo, by): (RepoId, Option<TokenId>),
+        repo: RepoId,
+        by: Option<TokenId>,
         event: Event,
         only_path: &str,
     ) {

@@ -1,6 +1,6 @@
 //! Fails the jobs whose environment does not list their ref, and holds jobs for its wait timer.
 
-use super::{Applying, clipped};
+use super::{ApplyContext, clipped};
 use crate::{ClusterState, Effect, Job, JobId, JobState, Outcome, RepoId, Run, full_refs};
 
 impl ClusterState {
@@ -9,7 +9,7 @@ impl ClusterState {
     }
 }
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     /// Returns whether the job has failed.
     pub(super) fn fail_unless_ref_is_listed(&mut self, id: JobId) -> bool {
         let Some((job, run)) = self.state.jobs.get(&id).zip(self.state.runs.get(&id.run)) else {
@@ -27,7 +27,7 @@ impl Applying<'_> {
         true
     }
 
-    /// Applies new lists to the jobs that are ready but not placed.
+    /// Applies changed lists of refs to jobs that are ready but not placed yet.
     pub(super) fn fail_jobs_of_other_refs(&mut self, repo: RepoId) {
         let open = self.state.runs.iter().filter(|(_, run)| run.repo == Some(repo) && run.outcome.is_none());
         let jobs = open.flat_map(|(run, _)| self.state.jobs_of(*run));
@@ -39,7 +39,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Lets no job wait longer from now on than its environment asks for.
+    /// Shortens running wait timers that exceed their environment's current setting.
     pub(super) fn shorten_wait_timers(&mut self) {
         for id in Vec::from_iter(self.state.wait_timers.iter().map(|(id, ())| *id)) {
             let Some((job, run)) = self.state.jobs.get(&id).zip(self.state.runs.get(&id.run)) else {

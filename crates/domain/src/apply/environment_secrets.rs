@@ -3,10 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::environments::key;
-use super::later::Later;
 use super::secrets::check_name;
-use super::{Answer, Applying, invalid, not_found};
-use crate::{Authority, ClusterState, Release, Reply, RepoId, Right, Sealed, limits, shared};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::{Authority, ClusterState, Reply, RepoId, Right, Sealed, limits, shared};
 
 /// Adds a secret to an environment, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,17 +25,15 @@ pub struct RemoveEnvironmentSecret {
     pub name: String,
 }
 
-impl Later for PutEnvironmentSecret {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
+impl ApplyCommand for PutEnvironmentSecret {
+    const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let state = &mut applying.state;
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut context.state;
         let of = key(self.repo, &self.environment);
         if !state.environments.contains(&of) {
             return Err(not_found("environment", &self.environment));
@@ -57,25 +54,21 @@ impl Later for PutEnvironmentSecret {
     }
 }
 
-impl Later for RemoveEnvironmentSecret {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for RemoveEnvironmentSecret {
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let (repo, environment) = key(self.repo, &self.environment);
         let id = (repo, environment, shared(&self.name));
-        applying.state.environment_secrets.remove(&id).ok_or_else(|| not_found("secret", &self.name))?;
-        applying.state.secret_limits.remove(&id);
+        context.state.environment_secrets.remove(&id).ok_or_else(|| not_found("secret", &self.name))?;
+        context.state.secret_limits.remove(&id);
         Ok(Reply::Done)
     }
 }
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     /// Removes the secrets of one environment of a repository, or of all its environments.
     pub(super) fn forget_environment_secrets(&mut self, repo: RepoId, environment: Option<&str>) {
         let environment = environment.map(|name| key(repo, name).1);

@@ -3,9 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::environments::key;
-use super::later::Later;
-use super::{Answer, Applying, not_found, variables};
-use crate::{Authority, ClusterState, Release, Reply, RepoId, Right, shared};
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, variables};
+use crate::{Authority, ClusterState, Reply, RepoId, Right, shared};
 
 /// Adds a variable to an environment, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,44 +24,38 @@ pub struct RemoveEnvironmentVariable {
     pub name: String,
 }
 
-impl Later for PutEnvironmentVariable {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
+impl ApplyCommand for PutEnvironmentVariable {
+    const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let (state, of) = (&mut *applying.state, key(self.repo, &self.environment));
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let (state, of) = (&mut *context.state, key(self.repo, &self.environment));
         if !state.environments.contains(&of) {
             return Err(not_found("environment", &self.environment));
         }
         let known = state.variables_of_environment(self.repo, &self.environment);
-        variables::check((&self.name, &self.value), known, "environment")?;
+        variables::check(&self.name, &self.value, known, "environment")?;
         state.environment_variables.insert((of.0, of.1, shared(&self.name)), shared(&self.value));
         Ok(Reply::Done)
     }
 }
 
-impl Later for RemoveEnvironmentVariable {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
-
+impl ApplyCommand for RemoveEnvironmentVariable {
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let (repo, environment) = key(self.repo, &self.environment);
-        let gone = applying.state.environment_variables.remove(&(repo, environment, shared(&self.name)));
+        let gone = context.state.environment_variables.remove(&(repo, environment, shared(&self.name)));
         gone.map(|_| Reply::Done).ok_or_else(|| not_found("variable", &self.name))
     }
 }
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     pub(super) fn forget_environment_variables(&mut self, repo: RepoId, environment: &str) {
         let all = self.state.variables_of_environment(repo, environment);
         for name in all.map(|(name, _)| shared(name)).collect::<Vec<_>>() {

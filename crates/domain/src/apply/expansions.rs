@@ -2,26 +2,30 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::runs::Origin;
-use super::{Answer, Applying, clipped, not_found, wrong_state};
+use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, not_found, wrong_state};
 use crate::{
-    Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun, NodeId, Refusal,
-    Reply, RunId, Timestamp, Triggers, Verified, limits,
+    Added, Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun,
+    NodeId, Refusal, Release, Reply, RunId, Timestamp, Triggers, Verified, limits,
 };
 
-/// The fields of an event that its expansion completes.
-#[derive(Clone, Copy)]
-pub(super) struct Found<'a> {
-    pub(super) commit: &'a str,
-    pub(super) git_ref: &'a str,
-    pub(super) payload: &'a str,
-    pub(super) merge: &'a Option<Arc<Merge>>,
-    pub(super) verified: &'a Option<Arc<Verified>>,
+/// The leader gives a pending delivery to a node. The entry's index becomes the fence.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignExpansion {
+    pub delivery: DeliveryId,
+    pub node: NodeId,
 }
 
-impl Applying<'_> {
-    pub(super) fn assign_expansion(&mut self, id: DeliveryId, node: NodeId) -> Answer {
-        let delivery = self.state.deliveries.get(&id).ok_or_else(|| not_found("delivery", id))?;
+impl ApplyCommand for AssignExpansion {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { delivery: id, node } = *self;
+        let delivery = context.state.deliveries.get(&id).ok_or_else(|| not_found("delivery", id))?;
         let DeliveryState::Pending { not_before, .. } = delivery.state else {
             return Err(wrong_state(
                 format!("delivery {id}"),
@@ -31,50 +35,90 @@ impl Applying<'_> {
         };
         // Since the second release, the leader may retry a delivery early, before it expands a later one of
         // the same ref.
-        if not_before > self.state.now && !self.is_second() {
+        if not_before > context.state.now && !context.is_second() {
             return Err(wrong_state(
                 format!("delivery {id}"),
                 "waiting for its next try",
                 "giving it to a node",
             ));
         }
-        let fit = self.state.nodes.get(&node).filter(|n| !n.lost);
+        let fit = context.state.nodes.get(&node).filter(|n| !n.lost);
         if fit.is_none() {
             return Err(Refusal::NodeUnfit { node, why: "it is unknown or lost".to_owned() });
         }
-        let (fence, since) = (self.fence, self.state.now);
-        self.state.deliveries.update(&id, |d| {
+        let (fence, since) = (context.fence, context.state.now);
+        context.state.deliveries.update(&id, |d| {
             d.tries = d.tries.saturating_add(1);
             d.state = DeliveryState::Expanding { node, fence, since };
         });
-        self.effects.push(Effect::StartExpansion { node, delivery: id, fence });
+        context.effects.push(Effect::StartExpansion { node, delivery: id, fence });
         Ok(Reply::Done)
+    }
+}
+
+/// The node's result of an expansion. All runs are in one entry, which is applied once.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpandDelivery {
+    pub delivery: DeliveryId,
+    /// The fence under which the node received the delivery.
+    pub fence: Fence,
+    /// The commit that was read. For a dispatch, the commit that its ref resolved to.
+    pub commit: String,
+    /// The event's ref. Looked up if the event named none.
+    pub git_ref: String,
+    /// The event's payload. Generated if the event had none.
+    pub payload: String,
+    pub runs: Vec<NewRun>,
+    /// Why there are no runs. Must not contain secrets. Empty if there are some.
+    pub reason: String,
+    /// The triggers on the default branch, if the event is about that branch.
+    pub triggers: Option<Triggers>,
+    /// The number of the first run, if the runs contain something computed from it. Refused if another
+    /// number is next.
+    pub numbers_from: Option<u64>,
+    /// See [`Event::merge`].
+    pub merge: Added<3, Option<Arc<Merge>>>,
+    /// See [`Event::verified`].
+    pub verified: Added<3, Option<Arc<Verified>>>,
+}
+
+impl ApplyCommand for ExpandDelivery {
+    fn since(&self) -> Release {
+        let lists_workflows =
+            |triggers: &Triggers| triggers.events.is_some() || !triggers.workflows.is_empty();
+        if self.merge.is_some() || self.verified.is_some() {
+            Release::THIRD
+        } else if self.triggers.as_ref().is_some_and(lists_workflows) {
+            Release::SECOND
+        } else {
+            Release::FIRST
+        }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Expander(self.delivery)
     }
 
     /// Creates the runs of a delivery. A run that breaks a limit is created as failed, with the reason, so
     /// that the person who pushed sees it.
-    pub(super) fn expand_delivery(
-        &mut self,
-        id: DeliveryId,
-        fence: Fence,
-        Found { commit, git_ref, payload, merge, verified }: Found<'_>,
-        (runs, reason, numbers_from): (&[NewRun], &str, Option<u64>),
-        triggers: Option<&Triggers>,
-    ) -> Answer {
-        let delivery = self.checked_expansion(id, fence)?;
-        let present = self.next_number(Some(delivery.repo));
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { delivery: id, fence, numbers_from, .. } = *self;
+        let Self { commit, git_ref, payload, runs, reason, triggers, merge, verified, .. } = self;
+        let delivery = context.checked_expansion(id, fence)?;
+        let present = context.next_number(Some(delivery.repo));
         if let Some(given) = numbers_from.filter(|given| *given != present) {
             return Err(Refusal::NumbersTaken { given, present });
         }
         let is_taken = |id: RunId| {
-            let has_twin = || id.numeric().is_some_and(|number| self.state.first_run_with(number).is_some());
-            self.state.runs.contains(&id) || self.is_third() && has_twin()
+            let has_twin =
+                || id.numeric().is_some_and(|number| context.state.first_run_with(number).is_some());
+            context.state.runs.contains(&id) || context.is_third() && has_twin()
         };
         if let Some(run) = runs.iter().find(|run| is_taken(run.id)) {
             return Err(Refusal::AlreadyDone { what: format!("making the run {}", run.id) });
         }
-        if let Some(triggers) = triggers.filter(|_| self.state.repos.contains(&delivery.repo)) {
-            self.set_triggers(delivery.repo, triggers, fence);
+        if let Some(triggers) = triggers.as_ref().filter(|_| context.state.repos.contains(&delivery.repo)) {
+            context.set_triggers(delivery.repo, triggers, fence);
         }
         let mut event = (*delivery.event).clone();
         for (field, found) in
@@ -82,10 +126,9 @@ impl Applying<'_> {
         {
             found.clone_into(field);
         }
-        let event =
-            Arc::new(Event { merge: merge.clone().into(), verified: verified.clone().into(), ..event });
+        let event = Arc::new(Event { merge: merge.clone(), verified: verified.clone(), ..event });
         for run in runs {
-            let number = self.take_number(Some(delivery.repo));
+            let number = context.take_number(Some(delivery.repo));
             let origin = Origin {
                 repo: Some(delivery.repo),
                 number,
@@ -95,17 +138,46 @@ impl Applying<'_> {
                 by: *delivery.by,
             };
             if let Err(refusal) =
-                self.validate(run).and_then(|()| self.create_within_limits(run, origin.clone()))
+                context.validate(run).and_then(|()| context.create_within_limits(run, origin.clone()))
             {
                 let mut failed = NewRun::failed(run.id, run.path.clone(), refusal.to_string());
                 failed.name.clone_from(&run.name);
-                self.create_run(&failed, origin);
+                context.create_run(&failed, origin);
             }
         }
-        self.end_delivery(id, &delivery, runs.iter().map(|run| run.id).collect(), clipped(reason));
+        context.end_delivery(id, &delivery, runs.iter().map(|run| run.id).collect(), clipped(reason));
         Ok(Reply::Done)
     }
+}
 
+/// The node could not expand the delivery, which now waits for its next try.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeferDelivery {
+    pub delivery: DeliveryId,
+    /// The fence under which the node received the delivery.
+    pub fence: Fence,
+    /// Why the expansion failed. Must not contain secrets.
+    pub reason: String,
+    /// Earliest time of the next try.
+    pub not_before: Timestamp,
+}
+
+impl ApplyCommand for DeferDelivery {
+    fn authority(&self) -> Authority {
+        Authority::Expander(self.delivery)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { delivery: id, fence, ref reason, not_before } = *self;
+        context.checked_expansion(id, fence)?;
+        let state = DeliveryState::Pending { not_before, reason: clipped(reason) };
+        context.state.deliveries.update(&id, |d| d.state = state);
+        context.effects.push(Effect::WakeExpansion);
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
     /// `reason` says why there are no runs.
     pub(super) fn end_delivery(
         &mut self,
@@ -129,20 +201,6 @@ impl Applying<'_> {
         if self.state.now.millis_since(delivery.accepted_at) > limits::KEY_WINDOW_MILLIS {
             self.forget_without_runs(id);
         }
-    }
-
-    pub(super) fn defer_delivery(
-        &mut self,
-        id: DeliveryId,
-        fence: Fence,
-        reason: &str,
-        not_before: Timestamp,
-    ) -> Answer {
-        self.checked_expansion(id, fence)?;
-        let state = DeliveryState::Pending { not_before, reason: clipped(reason) };
-        self.state.deliveries.update(&id, |d| d.state = state);
-        self.effects.push(Effect::WakeExpansion);
-        Ok(Reply::Done)
     }
 
     fn checked_expansion(&self, id: DeliveryId, given: Fence) -> Result<Delivery, Refusal> {

@@ -2,10 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, clipped, invalid};
+use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid};
 use crate::{
-    AttemptId, AttemptReport, Authority, Digest, Fence, NodeId, Place, Progress, Release, Reply, RunId,
+    AttemptId, AttemptReport, Authority, CopyLocation, Digest, Fence, NodeId, Progress, Reply, RunId,
     SealedLog, limits,
 };
 
@@ -17,18 +16,14 @@ pub struct FreeSlot {
     pub node: NodeId,
 }
 
-impl Later for FreeSlot {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for FreeSlot {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        applying.check_open(self.attempt, self.fence, self.node)?;
-        let (state, id) = (&mut *applying.state, self.attempt.job);
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.check_open(self.attempt, self.fence, self.node)?;
+        let (state, id) = (&mut *context.state, self.attempt.job);
         if state.copying.insert(id, ()).is_none()
             && let Some(job) = state.jobs.get(&id).cloned()
         {
@@ -45,39 +40,35 @@ pub struct FinishAttempt {
     pub report: Box<AttemptReport>,
     /// None if the attempt has no log, or it could not be sealed yet.
     pub log: Option<SealedLog>,
-    pub copies: Vec<(Digest, Place)>,
+    pub copies: Vec<(Digest, CopyLocation)>,
     /// A warning for the run if copies are missing. Otherwise empty.
     pub warning: String,
 }
 
-impl Later for FinishAttempt {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for FinishAttempt {
     fn authority(&self) -> Authority {
         Authority::Node(self.report.node)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let AttemptReport { attempt, node, what: Progress::Finished { .. }, .. } = *self.report else {
             return Err(invalid("report", "it is not the end of an attempt"));
         };
-        applying.report(&self.report)?;
+        context.report(&self.report)?;
         if self.log.is_some() {
-            applying.state.seal_log(attempt, self.log, node);
+            context.state.seal_log(attempt, self.log, node);
         }
         for (digest, place) in &self.copies {
-            applying.state.add_copy(digest, *place);
+            context.state.add_copy(digest, *place);
         }
         if !self.warning.is_empty() {
-            applying.add_warning(attempt.job.run, &self.warning);
+            context.add_warning(attempt.job.run, &self.warning);
         }
         Ok(Reply::Done)
     }
 }
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     pub(super) fn add_warning(&mut self, run: RunId, warning: &str) {
         let mut all = self.state.warnings.get(&run).map_or_else(Vec::new, |all| all.to_vec());
         let warning = clipped(warning);

@@ -1,7 +1,7 @@
 //! The only place where a job changes its state. This keeps the queue, the held jobs and the counts
 //! consistent.
 
-use super::Applying;
+use super::ApplyContext;
 use crate::queue::Sign;
 use crate::{
     Changed, Claimant, ClusterState, Effect, Job, JobChange, JobId, JobState, QueueKey, RepoId, RunId,
@@ -36,7 +36,7 @@ impl ClusterState {
     }
 }
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     pub(super) fn add_job(&mut self, id: JobId, job: Job, how: JobChange) {
         self.changed(job.change(id, how));
         self.state.put_job(id, job);
@@ -44,7 +44,7 @@ impl Applying<'_> {
     }
 
     /// Moves an unfinished job to another state, except `Placed`. Does not update the jobs that need it: see
-    /// [`Applying::settle`].
+    /// [`ApplyContext::settle`].
     pub(super) fn move_job(&mut self, id: JobId, to: JobState) {
         let now = self.state.now;
         let Some(was) = self.state.jobs.update(&id, |job| {

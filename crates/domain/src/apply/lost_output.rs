@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying};
-use crate::{AttemptId, Authority, Blob, ClusterState, Release, Reply, Right};
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{AttemptId, Authority, Blob, ClusterState, Reply, Right};
 
-/// What cannot be read any more.
+/// Logs, artifacts and caches that have no copy left.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LostOutput {
     pub logs: Vec<AttemptId>,
@@ -18,7 +17,7 @@ pub struct LostOutput {
 }
 
 impl ClusterState {
-    /// What is lost if only these blobs and these unsealed logs are left, besides what is forgotten. Cost: O(state).
+    /// The output that would be lost if only these blobs and unsealed logs remained. Skips forgotten output. Cost: O(state).
     #[must_use]
     pub fn lost_without(
         &self,
@@ -65,21 +64,17 @@ impl ClusterState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetLostOutput;
 
-impl Later for ForgetLostOutput {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
-
+impl ApplyCommand for ForgetLostOutput {
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let before = applying.state.clone();
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let before = context.state.clone();
         for (id, _) in before.caches.iter().filter(|(_, cache)| before.is_gone(cache.blob())) {
-            applying.remove_cache(id);
+            context.remove_cache(id);
         }
-        let state = &mut *applying.state;
+        let state = &mut *context.state;
         for ((id, name), last) in before.artifacts.iter() {
             if last.pack.blobs().into_iter().any(|blob| before.is_gone(blob)) {
                 // Otherwise an artifact that it has overwritten would be seen again. Files without a name
@@ -90,7 +85,7 @@ impl Later for ForgetLostOutput {
                 });
             }
         }
-        // Finished attempts never change, so they go on naming their logs and the files of the first release.
+        // Finished attempts never change, so their references stay and the blobs are only marked.
         for (digest, _) in before.copies.iter().filter(|(_, copies)| copies.places.is_empty()) {
             state.copies.update(digest, |copies| *copies.forgotten = true);
         }

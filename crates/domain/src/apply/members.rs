@@ -1,30 +1,47 @@
 //! Removes members, and finds them by id or name.
 
-use super::{Answer, Applying, wrong_state};
-use crate::{ClusterState, NodeChange, NodeId, NodeName, Refusal, RemovedNode, Reply};
+use serde::{Deserialize, Serialize};
 
-impl Applying<'_> {
-    /// Removes a member for good. Refused while the node may still run jobs.
-    pub(super) fn remove_member(&mut self, id: NodeId, name: &NodeName) -> Answer {
-        if self.state.removed.contains(&id) {
+use super::{ApplyCommand, ApplyContext, ApplyResult, wrong_state};
+use crate::{Authority, ClusterState, NodeChange, NodeId, NodeName, Refusal, RemovedNode, Reply, Right};
+
+/// Removes a node for good. Its id is never used again, and its name becomes free. Succeeds if the node
+/// was already removed. Refused while the node has jobs and is not lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveMember {
+    pub node: NodeId,
+    /// Needed for nodes that never registered.
+    pub name: NodeName,
+}
+
+impl ApplyCommand for RemoveMember {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { node: id, ref name } = *self;
+        if context.state.removed.contains(&id) {
             return Ok(Reply::Done);
         }
-        if let Some(known) = self.state.member_name(id).filter(|known| *known != name) {
+        if let Some(known) = context.state.member_name(id).filter(|known| *known != name) {
             let (name, owner) = (name.to_string(), format!("another node than {id}, which is {known}"));
             return Err(Refusal::NameTaken { what: "node name".to_owned(), name, owner });
         }
         // The node may run its jobs until its lease expires. They must not run elsewhere before that.
-        let jobs = self.state.held_jobs(id).count();
-        if jobs > 0 && self.state.nodes.get(&id).is_some_and(|node| !node.lost) {
+        let jobs = context.state.held_jobs(id).count();
+        if jobs > 0 && context.state.nodes.get(&id).is_some_and(|node| !node.lost) {
             let state = format!(
                 "not lost and has {jobs} of the cluster's jobs (drain it and wait, or wait until it is lost)"
             );
             return Err(wrong_state(format!("node {name}"), state, "removing it"));
         }
-        self.forget_member(id, name);
+        context.forget_member(id, name);
         Ok(Reply::Done)
     }
+}
 
+impl ApplyContext<'_> {
     pub(super) fn forget_member(&mut self, id: NodeId, name: &NodeName) {
         if self.state.nodes.contains(&id) {
             self.lose_work(id, &format!("node {name} was removed"));

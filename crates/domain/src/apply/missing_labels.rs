@@ -5,32 +5,27 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying};
+use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::limits::{MAX_BATCH, MISSING_LABELS_MILLIS};
 use crate::{
     Authority, ClusterState, JobForm, JobId, JobState, Labels, MissingLabels, Outcome, Release, Reply,
     Timestamp,
 };
 
-/// Fails those of these jobs that have waited too long for a node with their labels.
+/// Fails the listed jobs if they have waited too long for a node with their labels.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpireJobs {
     pub jobs: Vec<JobId>,
 }
 
-impl Later for ExpireJobs {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
-
+impl ApplyCommand for ExpireJobs {
     fn authority(&self) -> Authority {
         Authority::Leader
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         for id in &self.jobs {
-            let state = &*applying.state;
+            let state = &*context.state;
             let labels = state.overdue_labels(*id, state.now).filter(|labels| state.expires_for(labels));
             let Some(labels) = labels else { continue };
             let why = format!(
@@ -38,14 +33,14 @@ impl Later for ExpireJobs {
                  [missing_labels] in `troupe queue policy`",
                 labels.iter().collect::<Vec<_>>().join(", ")
             );
-            applying.end_unplaced(*id, Outcome::Failed, &why);
+            context.end_unplaced(*id, Outcome::Failed, &why);
         }
         Ok(Reply::Done)
     }
 }
 
 impl ClusterState {
-    /// Whether jobs with these labels are given up, because no member has them all. A lost node may come back.
+    /// Whether jobs with these labels expire because no member has all of them. Lost nodes count as members.
     pub(crate) fn expires_for(&self, labels: &Labels) -> bool {
         self.release >= Release::THIRD && self.nodes.iter().all(|(_, node)| !node.labels.covers(labels))
     }
@@ -70,7 +65,7 @@ impl ClusterState {
     }
 }
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     /// Ends a job that is ready, if the policy says that the cluster will never have one of its labels. Returns
     /// whether it did.
     pub(super) fn end_without_labels(&mut self, id: JobId) -> bool {

@@ -1,68 +1,103 @@
 //! Registers and drains nodes, and handles their loss.
 
+use serde::{Deserialize, Serialize};
+
 use super::members::was_removed;
-use super::{Answer, Applying, invalid, not_found, wrong_state};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
-    BootId, DeliveryState, Effect, JobId, Leave, Node, NodeChange, NodeFacts, NodeId, Refusal, Release,
-    Reply, Timestamp, shared,
+    Authority, BootId, Capacity, DeliveryState, Effect, JobId, Labels, Leave, Node, NodeChange, NodeId,
+    NodeName, Refusal, Release, Reply, Right, Timestamp, shared,
 };
 
-impl Applying<'_> {
+/// Registers a node. Proposed at every start, and again after the node was lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeFacts {
+    pub node: NodeId,
+    /// Bound to the node id at the first registration.
+    pub name: NodeName,
+    /// Identifies this start of the node's process.
+    pub boot: BootId,
+    /// Address of the cluster port, `host:port`.
+    pub cluster_addr: String,
+    /// Address of the HTTP API, `host:port`.
+    pub http_addr: String,
+    pub labels: Labels,
+    pub capacity: Capacity,
+    /// The version of the node's binary.
+    pub version: String,
+}
+
+impl ApplyCommand for NodeFacts {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
     /// Registers a node. A known node keeps its jobs, because it may have adopted their containers.
-    pub(super) fn register_node(&mut self, facts: &NodeFacts) -> Answer {
-        if self.state.removed.contains(&facts.node) {
-            return Err(was_removed(facts.node, "registering"));
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if context.state.removed.contains(&self.node) {
+            return Err(was_removed(self.node, "registering"));
         }
-        if let Some(owner) = self.state.member_of_name(&facts.name).filter(|id| *id != facts.node) {
-            let (name, owner) = (facts.name.to_string(), format!("node {owner}"));
+        if let Some(owner) = context.state.member_of_name(&self.name).filter(|id| *id != self.node) {
+            let (name, owner) = (self.name.to_string(), format!("node {owner}"));
             return Err(Refusal::NameTaken { what: "node name".to_owned(), name, owner });
         }
-        if let Some(known) = self.state.member_name(facts.node).filter(|known| **known != facts.name) {
-            let (name, owner) = (facts.node.to_string(), known.to_string());
+        if let Some(known) = context.state.member_name(self.node).filter(|known| **known != self.name) {
+            let (name, owner) = (self.node.to_string(), known.to_string());
             return Err(Refusal::NameTaken { what: "node id".to_owned(), name, owner });
         }
-        let (release, agreed) = (Release::of(&facts.version), self.state.release);
+        let (release, agreed) = (Release::of(&self.version), context.state.release);
         if release < agreed {
             let wanted = format!(
                 "joining a cluster that has agreed on release {agreed}; start a build of that release or a later one"
             );
-            return Err(wrong_state(
-                format!("node {}", facts.name),
-                format!("of release {release}"),
-                &wanted,
-            ));
+            return Err(wrong_state(format!("node {}", self.name), format!("of release {release}"), &wanted));
         }
-        let known = self.state.nodes.get(&facts.node);
+        let known = context.state.nodes.get(&self.node);
         let node = Node {
-            name: facts.name.clone(),
-            boot: facts.boot,
-            cluster_addr: facts.cluster_addr.clone(),
-            http_addr: facts.http_addr.clone(),
-            labels: facts.labels.clone(),
-            capacity: facts.capacity,
-            version: facts.version.clone(),
+            name: self.name.clone(),
+            boot: self.boot,
+            cluster_addr: self.cluster_addr.clone(),
+            http_addr: self.http_addr.clone(),
+            labels: self.labels.clone(),
+            capacity: self.capacity,
+            version: self.version.clone(),
             drain: known.is_some_and(|known| known.drain),
             drain_until: known.and_then(|known| known.drain_until),
-            leave: known.and_then(|known| known.leave).filter(|leave| leave.boot == facts.boot),
+            leave: known.and_then(|known| known.leave).filter(|leave| leave.boot == self.boot),
             lost: false,
-            registered_at: self.state.now,
+            registered_at: context.state.now,
         };
-        self.state.put_node(facts.node, node);
-        self.state.end_reservation_on(facts.node);
-        self.node_changed(facts.node, NodeChange::Registered);
-        self.state.replace_second_nodes();
-        self.effects.push(Effect::WakeExpansion);
+        context.state.put_node(self.node, node);
+        context.state.end_reservation_on(self.node);
+        context.node_changed(self.node, NodeChange::Registered);
+        context.state.replace_second_nodes();
+        context.effects.push(Effect::WakeExpansion);
         Ok(Reply::Done)
     }
+}
 
-    pub(super) fn set_drain(
-        &mut self,
-        id: NodeId,
-        drain: bool,
-        until: Option<Timestamp>,
-        life: Option<BootId>,
-    ) -> Answer {
-        let node = self.state.nodes.get(&id).ok_or_else(|| not_found("node", id))?;
+/// Stops or allows new placements on a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetDrain {
+    pub node: NodeId,
+    /// True stops new placements. False allows them again.
+    pub drain: bool,
+    /// When the node ends the jobs that it still runs. None lets them finish. Allowed only with `drain`.
+    pub until: Option<Timestamp>,
+    /// If set, the drain ends with this process, and other drains of the node stay as they are. Refused
+    /// if the node has registered again since.
+    pub life: Option<BootId>,
+}
+
+impl ApplyCommand for SetDrain {
+    fn authority(&self) -> Authority {
+        // A node that is about to stop may drain itself until its next start.
+        if self.life.is_some() { Authority::Node(self.node) } else { Authority::Person(Right::Admin) }
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { node: id, drain, until, life } = *self;
+        let node = context.state.nodes.get(&id).ok_or_else(|| not_found("node", id))?;
         if !drain && until.is_some() {
             return Err(invalid("deadline_seconds", "only a node that drains has one"));
         }
@@ -70,19 +105,35 @@ impl Applying<'_> {
             return Err(wrong_state(format!("node {id}"), "registered anew", "draining its earlier life"));
         }
         let before = node.clone();
-        self.state.nodes.update(&id, |node| match life {
+        context.state.nodes.update(&id, |node| match life {
             None => (node.drain, node.drain_until) = (drain, until),
             Some(boot) => node.leave = drain.then_some(Leave { boot, until }),
         });
-        if self.state.nodes.get(&id) != Some(&before) {
-            self.state.end_reservation_on(id);
-            self.node_changed(id, NodeChange::Drain);
+        if context.state.nodes.get(&id) != Some(&before) {
+            context.state.end_reservation_on(id);
+            context.node_changed(id, NodeChange::Drain);
         }
         Ok(Reply::Done)
     }
+}
 
-    pub(super) fn lose_node(&mut self, id: NodeId, boot: BootId) -> Answer {
-        let node = self.state.nodes.get(&id).ok_or_else(|| not_found("node", id))?;
+/// The leader saw the node's lease expire. The node's attempts end as `Lost`, and their jobs return to
+/// the front of the queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoseNode {
+    pub node: NodeId,
+    /// The process that was lost. Refused if the node has registered again since.
+    pub boot: BootId,
+}
+
+impl ApplyCommand for LoseNode {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { node: id, boot } = *self;
+        let node = context.state.nodes.get(&id).ok_or_else(|| not_found("node", id))?;
         if node.boot != boot || node.lost {
             return Err(wrong_state(
                 format!("node {id}"),
@@ -91,11 +142,13 @@ impl Applying<'_> {
             ));
         }
         let reason = format!("node {} was lost", node.name);
-        self.node_changed(id, NodeChange::Lost);
-        self.lose_work(id, &reason);
+        context.node_changed(id, NodeChange::Lost);
+        context.lose_work(id, &reason);
         Ok(Reply::Done)
     }
+}
 
+impl ApplyContext<'_> {
     /// Marks a node as lost, together with its attempts and expansions.
     pub(super) fn lose_work(&mut self, id: NodeId, reason: &str) {
         self.state.nodes.update(&id, |node| node.lost = true);

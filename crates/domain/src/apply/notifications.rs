@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, clipped};
+use super::{ApplyCommand, ApplyContext, ApplyResult, clipped};
 use crate::limits::{MAX_FOLLOWING, MAX_NOTIFICATIONS, MAX_SERIES};
 use crate::{
     Authority, ClusterState, Effect, Event, EventKind, JobForm, LatestResult, Notification, NotificationId,
-    Outcome, Release, Reply, RepoId, RepoName, Rule, Run, RunId, Series, branches,
+    Outcome, Reply, RepoId, RepoName, Rule, Run, RunId, Series, branches,
 };
 
-/// Failed jobs that a message names.
+/// Maximum number of failed jobs that a message lists.
 const MAX_NAMED_JOBS: usize = 10;
 
-/// Reports a try to send a message. Changes nothing if the message is gone.
+/// Records the result of sending a message. Changes nothing if the message is no longer pending.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportNotification {
     pub id: NotificationId,
@@ -31,23 +30,19 @@ pub enum SendResult {
     GivenUp(String),
 }
 
-impl Later for ReportNotification {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for ReportNotification {
     fn authority(&self) -> Authority {
         Authority::Leader
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        applying.state.record_send(&self.id, &self.result);
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.state.record_send(&self.id, &self.result);
         Ok(Reply::Done)
     }
 }
 
-impl Applying<'_> {
-    /// Adds a message for each rule that asks for this end of a run.
+impl ApplyContext<'_> {
+    /// Queues a message for each rule that matches the finished run.
     pub(super) fn notify(&mut self, id: RunId, run: &Run, outcome: Outcome) {
         let Some(repo) = run.repo.filter(|_| self.is_second()) else { return };
         let Some(name) = self.state.repos.get(&repo).map(|repo| repo.name.clone()) else { return };
@@ -64,7 +59,7 @@ impl Applying<'_> {
         let rules = self.state.rules.clone();
         let mut message = None;
         for (rule, _) in rules.iter().filter(|(_, one)| one.rule.wants(&name, &event, failed)) {
-            let describe = || Arc::new(self.state.describe((id, run), &name, outcome, before));
+            let describe = || Arc::new(self.state.describe(id, run, &name, outcome, before));
             let message = Arc::clone(message.get_or_insert_with(describe));
             self.enqueue(NotificationId { rule: Arc::clone(rule), index: self.fence.0, run: id }, message);
         }
@@ -116,8 +111,8 @@ impl ClusterState {
         });
     }
 
-    /// The event that a run is about. One that follows another run has the ref of the default branch, whatever
-    /// the other has built.
+    /// The event at the start of a `workflow_run` chain. Later runs in the chain always have the default branch's
+    /// ref, so they do not say what was built.
     fn first_event(&self, run: &Run) -> Arc<Event> {
         let chain = std::iter::successors(Some(run), |run| self.runs.get(&run.event.cause?));
         Arc::clone(&chain.take(MAX_FOLLOWING + 1).last().unwrap_or(run).event)
@@ -164,7 +159,8 @@ impl ClusterState {
 
     fn describe(
         &self,
-        (id, run): (RunId, &Run),
+        id: RunId,
+        run: &Run,
         repo: &RepoName,
         outcome: Outcome,
         before: Before,
@@ -206,4 +202,13 @@ impl Rule {
 
 fn short(text: &str) -> String {
     text.chars().take(255).collect()
+}
+
+impl ClusterState {
+    /// The messages of a rule that wait to be sent, oldest first.
+    pub fn notifications_of(&self, rule: &str) -> impl Iterator<Item = (&NotificationId, &Notification)> {
+        let first = NotificationId { rule: rule.into(), index: 0, run: RunId(0) };
+        let own = self.notifications.range(first..).take_while(move |(id, _)| &*id.rule == rule);
+        own.map(|(id, message)| (id, &**message))
+    }
 }

@@ -1,10 +1,10 @@
-//! Fits the run of a delivery under the limits on open jobs. Its sender cannot try again, unlike that of a submit.
+//! Applies the limits on open jobs to the runs of deliveries. A forge does not retry, so room is made where possible.
 
-use super::Applying;
+use super::ApplyContext;
 use super::runs::Origin;
 use crate::{ClusterState, NewRun, Refusal, RepoId, Scope};
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     /// Changes nothing if the run does not fit.
     pub(super) fn create_within_limits(&mut self, run: &NewRun, origin: Origin<'_>) -> Result<(), Refusal> {
         let repo = origin.repo;
@@ -53,7 +53,7 @@ impl ClusterState {
         let over = tenant
             .scopes
             .iter()
-            .filter(|(scope, it)| it.open_jobs.is_some_and(|most| self.tally.of(scope).open > most));
+            .filter(|(scope, it)| it.open_jobs.is_some_and(|max| self.tally.of(scope).open > max));
         over.map(|(scope, _)| scope.clone()).collect()
     }
 }

@@ -2,18 +2,35 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, not_found};
-use crate::{Authority, Effect, Fence, JobId, Notice, Outcome, Release, Reply, RepoId, RunId, Timestamp};
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
+use crate::{Authority, Effect, Fence, JobId, Notice, Outcome, RefusedStatus, Reply, RepoId, RunId};
 
-/// Characters of a forge's answer that are kept.
+/// Maximum stored length of a forge's error message.
 const MAX_REASON_CHARS: usize = 300;
 
-/// The last commit status of a repository, which its forge refused.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct RefusedStatus {
-    pub at: Timestamp,
-    pub why: String,
+/// A commit status was sent to the forge.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoticeSent {
+    pub run: RunId,
+    /// Index of the entry that caused this status. If the status has changed since, the new one must
+    /// still be sent.
+    pub fence: Fence,
+}
+
+impl ApplyCommand for NoticeSent {
+    fn authority(&self) -> Authority {
+        // A node that was the leader until a moment ago may still report a status that it sent.
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { run, fence: sent } = *self;
+        // If the status has changed since, the new one must still be sent.
+        if context.state.outbox.get(&run).is_some_and(|notice| notice.fence == sent) {
+            context.state.outbox.remove(&run);
+        }
+        Ok(Reply::Done)
+    }
 }
 
 /// Says whether the forge of a repository accepts its commit statuses.
@@ -24,17 +41,13 @@ pub struct ReportStatus {
     pub refusal: Option<String>,
 }
 
-impl Later for ReportStatus {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
-
+impl ApplyCommand for ReportStatus {
     fn authority(&self) -> Authority {
         Authority::Leader
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let state = &mut *applying.state;
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
         if !state.repos.contains(&self.repo) {
             return Err(not_found("repository", self.repo));
         }
@@ -56,25 +69,21 @@ pub struct JobStatusSent {
     pub fence: Fence,
 }
 
-impl Later for JobStatusSent {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
-
+impl ApplyCommand for JobStatusSent {
     fn authority(&self) -> Authority {
         Authority::Leader
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        if applying.state.job_outbox.get(&self.job) == Some(&self.fence) {
-            applying.state.job_outbox.remove(&self.job);
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if context.state.job_outbox.get(&self.job) == Some(&self.fence) {
+            context.state.job_outbox.remove(&self.job);
         }
         Ok(Reply::Done)
     }
 }
 
-impl Applying<'_> {
-    /// Puts the job's commit status in the outbox, if its repository has those.
+impl ApplyContext<'_> {
+    /// Puts the job's commit status in the outbox, if its repository reports statuses for jobs.
     pub(super) fn notice_job(&mut self, id: JobId) {
         let repo = self.state.repo_of(id.run).and_then(|repo| self.state.repos.get(&repo));
         if repo.is_some_and(|repo| repo.checks.has_job_statuses && repo.access.status.is_some()) {
@@ -93,13 +102,5 @@ impl Applying<'_> {
             self.state.outbox.insert(run, Notice { run, outcome, at: self.state.now, fence: self.fence });
             self.effects.push(Effect::WakeOutbox);
         }
-    }
-
-    pub(super) fn notice_sent(&mut self, run: RunId, sent: Fence) -> Answer {
-        // If the status has changed since, the new one must still be sent.
-        if self.state.outbox.get(&run).is_some_and(|notice| notice.fence == sent) {
-            self.state.outbox.remove(&run);
-        }
-        Ok(Reply::Done)
     }
 }

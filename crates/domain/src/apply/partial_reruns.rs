@@ -5,12 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
 use super::rerun_plan::{Fate, RerunScope};
-use super::{Answer, Applying};
-use crate::{
-    AttemptId, Authority, ClusterState, FirstRun, Job, JobChange, JobId, Release, Right, RunId, Table,
-};
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{AttemptId, Authority, ClusterState, FirstRun, Job, JobChange, JobId, Right, RunId, Table};
 
 /// Runs the chosen jobs again, and all jobs that depend on them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,22 +22,20 @@ pub struct RerunJobs {
     pub key: String,
 }
 
-impl Later for RerunJobs {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
+impl ApplyCommand for RerunJobs {
+    const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
         Authority::Person(Right::Submit)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        applying.rerun_once(self.id, (self.of, Some(self.scope)), &self.sender, &self.key)
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.rerun_once(self.id, self.of, Some(self.scope), &self.sender, &self.key)
     }
 }
 
-impl Applying<'_> {
-    /// Lets a new run continue under the id and number that the jobs of `of` saw.
+impl ApplyContext<'_> {
+    /// Gives a rerun the id and number that the jobs of the original run saw.
     pub(super) fn continue_run(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>) {
         let own = || {
             let number = self.state.runs.get(&of)?.number_of_workflow();
@@ -57,8 +52,8 @@ impl Applying<'_> {
         self.state.first_runs.insert(id, FirstRun { attempts, full_rerun, ..first });
     }
 
-    /// Adds a job to a rerun, with all that it keeps of the job `old`.
-    pub(super) fn add_job_again(&mut self, id: JobId, new: Job, (old, fate): (JobId, Fate)) {
+    /// Adds a job to a rerun. A reused job gets the results of the job `old`.
+    pub(super) fn add_job_again(&mut self, id: JobId, new: Job, old: JobId, fate: Fate) {
         if fate != Fate::Fresh {
             copy(&mut self.state.once_undecided, old, id);
         }
@@ -84,8 +79,8 @@ impl ClusterState {
     /// The highest `github.run_attempt` that the jobs of a run have seen.
     fn last_run_attempt(&self, run: RunId) -> u32 {
         let ran = self.jobs_of(run).filter(|(job, _)| !self.reused.contains(job));
-        let most = ran.map(|(_, job)| u32::from(job.attempts)).fold(1, u32::max);
-        self.first_runs.get(&run).map_or(0, |first| first.attempts).saturating_add(most)
+        let max = ran.map(|(_, job)| u32::from(job.attempts)).fold(1, u32::max);
+        self.first_runs.get(&run).map_or(0, |first| first.attempts).saturating_add(max)
     }
 
     fn share_attempt(&mut self, from: AttemptId, to: AttemptId) {

@@ -1,34 +1,65 @@
 //! Pauses and resumes runs. Jobs of a paused run are not placed. Each node pauses its running containers by
 //! itself, and then reports it.
 
-use super::{Answer, Applying, not_found, wrong_state};
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::{
-    AttemptId, Effect, JobChange, JobId, JobState, Pause, Refusal, Reply, RunChange, RunId, Timestamp,
+    AttemptId, Authority, Effect, JobChange, JobId, JobState, Pause, Refusal, Reply, Right, RunChange, RunId,
+    Timestamp,
 };
 
-impl Applying<'_> {
-    pub(super) fn pause_run(&mut self, id: RunId, sender: &str) -> Answer {
-        self.open_run(id, "pausing it")?;
-        if !self.state.paused_runs.contains(&id) {
-            let pause = Pause { at: self.state.now, sender: sender.to_owned() };
-            self.state.paused_runs.insert(id, pause);
-            self.run_changed(id, RunChange::Paused);
-            self.hold_queued(id);
-            self.tell_attempts(id, true);
+/// Pauses a run: its jobs are not placed, and its running containers are paused. Succeeds if the run is
+/// already paused. Refused if it is finished.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PauseRun {
+    pub run: RunId,
+    pub sender: String,
+}
+
+impl ApplyCommand for PauseRun {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { run: id, ref sender } = *self;
+        context.open_run(id, "pausing it")?;
+        if !context.state.paused_runs.contains(&id) {
+            let pause = Pause { at: context.state.now, sender: sender.to_owned() };
+            context.state.paused_runs.insert(id, pause);
+            context.run_changed(id, RunChange::Paused);
+            context.hold_queued(id);
+            context.tell_attempts(id, true);
         }
         Ok(Reply::Done)
     }
+}
 
-    pub(super) fn resume_run(&mut self, id: RunId) -> Answer {
-        self.open_run(id, "resuming it")?;
-        if self.state.paused_runs.remove(&id).is_some() {
-            self.run_changed(id, RunChange::Resumed);
-            self.settle(id);
-            self.tell_attempts(id, false);
+/// Resumes a paused run. Succeeds if the run is not paused. Refused if it is finished.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResumeRun {
+    pub run: RunId,
+}
+
+impl ApplyCommand for ResumeRun {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let id = self.run;
+        context.open_run(id, "resuming it")?;
+        if context.state.paused_runs.remove(&id).is_some() {
+            context.run_changed(id, RunChange::Resumed);
+            context.settle(id);
+            context.tell_attempts(id, false);
         }
         Ok(Reply::Done)
     }
+}
 
+impl ApplyContext<'_> {
     fn open_run(&self, id: RunId, wanted: &str) -> Result<(), Refusal> {
         let run = self.state.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_some() {

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, invalid};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid};
 use crate::{Added, Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, Table};
 
 /// A lower limit stops no job. It holds back new ones until enough have ended.
@@ -14,7 +13,7 @@ pub struct PutPolicy {
     pub policy: Arc<Policy>,
 }
 
-impl Later for PutPolicy {
+impl ApplyCommand for PutPolicy {
     fn since(&self) -> Release {
         let Policy { machines, missing_labels, .. } = &*self.policy;
         let is_plain = *machines == Added::default() && *missing_labels == Added::default();
@@ -25,20 +24,20 @@ impl Later for PutPolicy {
         Authority::Person(Right::Admin)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         self.policy.check().map_err(|why| invalid("policy", why))?;
-        let state = &mut *applying.state;
+        let state = &mut *context.state;
         if *state.policy() != *self.policy {
             state.stored_policy.insert((), Arc::clone(&self.policy));
             state.scopes_changed();
-            applying.end_queued_without_labels();
+            context.end_queued_without_labels();
         }
         Ok(Reply::Done)
     }
 }
 
 impl ClusterState {
-    /// Counts again, and forgets the history of shares and rates that no longer exist.
+    /// Rebuilds the counters, and drops the history of shares and rates that no longer exist.
     pub(super) fn scopes_changed(&mut self) {
         for (share, _) in self.accounts.clone().iter() {
             if self.exists(share) {
@@ -54,7 +53,7 @@ impl ClusterState {
                 self.metered.remove(key);
             }
         }
-        // The new limits may not let these jobs start, and their room would stay unused.
+        // The new limits may block jobs with reservations, whose capacity would then stay unused.
         self.reservations = Table::default();
         self.regroup();
     }

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, wrong_state};
+use super::{ApplyCommand, ApplyContext, ApplyResult, wrong_state};
 use crate::{Authority, ClusterState, Release, Reply};
 
 /// Raises the agreed release, because every node now has this release or a later one. All nodes may then use
@@ -14,18 +13,13 @@ pub struct RaiseRelease {
     pub to: Release,
 }
 
-impl Later for RaiseRelease {
-    /// Needs no earlier agreement, because the command itself says that every node can read it.
-    fn since(&self) -> Release {
-        Release::FIRST
-    }
-
+impl ApplyCommand for RaiseRelease {
     fn authority(&self) -> Authority {
         Authority::Leader
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let state = &mut applying.state;
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut context.state;
         match state.next_release() {
             Some(next) if state.release < self.to && self.to <= next => {
                 if std::mem::replace(&mut state.release, self.to) < Release::SECOND {

@@ -1,24 +1,93 @@
 //! Applies the reports of runners. Reports are fenced and idempotent, and never change a finished state.
 
-use super::{Answer, Applying, clipped, invalid, not_found, wrong_state};
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid, not_found, wrong_state};
 use crate::{
-    Annotation, AttemptId, AttemptReport, Fence, JobChange, JobState, NodeId, Outcome, Progress, Refusal,
-    Reply, StepResult, limits, planted, shared_list,
+    Annotation, Artifact, AttemptId, Authority, Fence, JobChange, JobState, NodeId, Outcome, Refusal, Reply,
+    StepResult, Timestamp, limits, planted_bugs, shared_list,
 };
 
-impl Applying<'_> {
-    pub(super) fn report(&mut self, report: &AttemptReport) -> Answer {
+/// A runner's report about its attempt.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptReport {
+    pub attempt: AttemptId,
+    /// The report is refused if this is not the job's current fence.
+    pub fence: Fence,
+    pub node: NodeId,
+    pub what: Progress,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Progress {
+    Started {
+        /// The node's clock.
+        at: Timestamp,
+    },
+    /// All steps so far. Accepted only while the attempt runs.
+    Steps {
+        steps: Vec<StepResult>,
+    },
+    Finished {
+        outcome: Outcome,
+        /// Why the attempt did not succeed.
+        reason: String,
+        /// All steps, in order.
+        steps: Vec<StepResult>,
+        artifacts: Vec<Artifact>,
+        /// Size of the logged output in bytes.
+        log_bytes: u64,
+        /// Names and values that later jobs can read.
+        outputs: Vec<(String, String)>,
+        annotations: Vec<Annotation>,
+    },
+    /// The container is paused, because its run is paused.
+    Paused {
+        /// The node's clock.
+        at: Timestamp,
+    },
+    Resumed,
+}
+
+impl Progress {
+    /// The end of an attempt, with nothing but an outcome and a reason.
+    #[must_use]
+    pub fn finished(outcome: Outcome, reason: impl Into<String>) -> Self {
+        Self::Finished {
+            outcome,
+            reason: reason.into(),
+            steps: Vec::new(),
+            artifacts: Vec::new(),
+            log_bytes: 0,
+            outputs: Vec::new(),
+            annotations: Vec::new(),
+        }
+    }
+}
+
+impl ApplyCommand for AttemptReport {
+    fn authority(&self) -> Authority {
+        Authority::Node(self.node)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.report(self)
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn report(&mut self, report: &AttemptReport) -> ApplyResult {
         let id = report.attempt.job;
         let job = self.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
         let present = job.fence;
         let is_present =
             present == report.fence && job.attempts == report.attempt.number && job.node == report.node;
-        if !is_present && !planted::unfenced() {
+        if !is_present && !planted_bugs::unfenced() {
             return Err(Refusal::StaleFence { given: report.fence, present });
         }
         match job.state {
             JobState::Placed | JobState::Running => self.progress(report),
-            JobState::Finished(_) if !planted::again() => self.repeated(report),
+            JobState::Finished(_) if !planted_bugs::again() => self.repeated(report),
             JobState::Finished(_) => self.progress(report),
             other => Err(wrong_state(format!("job {id}"), other.as_str(), "reporting about it")),
         }
@@ -36,7 +105,7 @@ impl Applying<'_> {
         }
     }
 
-    fn progress(&mut self, report: &AttemptReport) -> Answer {
+    fn progress(&mut self, report: &AttemptReport) -> ApplyResult {
         let id = report.attempt.job;
         match &report.what {
             Progress::Started { at } => {
@@ -100,8 +169,8 @@ impl Applying<'_> {
         }
     }
 
-    /// Accepts the same end again, as a repeated report. Any other report comes too late.
-    fn repeated(&self, report: &AttemptReport) -> Answer {
+    /// A duplicate of the final report succeeds. Any other report is stale.
+    fn repeated(&self, report: &AttemptReport) -> ApplyResult {
         let attempt = self.state.attempts.get(&report.attempt);
         match (&report.what, attempt) {
             (Progress::Finished { outcome, reason, .. }, Some(attempt))

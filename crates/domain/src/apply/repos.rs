@@ -1,12 +1,107 @@
 //! Registers, changes and removes repositories.
 
-use super::{Answer, Applying, environments, invalid, not_found, wrong_state};
-use crate::{CloneAs, Fence, Reply, Repo, RepoId, limits};
+use serde::{Deserialize, Serialize};
 
-impl Applying<'_> {
+use super::{ApplyCommand, ApplyContext, ApplyResult, environments, invalid, not_found, wrong_state};
+use crate::{
+    Access, Added, Authority, Checks, CloneAs, Fence, Labels, Release, Reply, Repo, RepoId, RepoName, Right,
+    Sealed, TrustSettings, limits,
+};
+
+/// Registers a repository, or changes the one with this name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutRepo {
+    /// Used only if the repository is new, or replaces one with another source.
+    pub id: RepoId,
+    pub name: RepoName,
+    pub clone_url: String,
+    /// HMAC key of the webhooks.
+    pub webhook_secret: Sealed,
+    /// Added to the labels of each job.
+    pub labels: Labels,
+    /// Credentials for the forge and the git server.
+    pub access: Access,
+    /// If true, runs of pull requests from forks wait for an approval.
+    pub approve_forks: bool,
+    /// If true, each job of the repository gets a Docker engine of its own, and can become root on its node.
+    pub docker: Added<2, bool>,
+    /// If true, workflows of other repositories may use its actions and workflows.
+    pub shares_actions: Added<2, bool>,
+    /// If true, badges can be read without a token.
+    pub public_badges: Added<2, bool>,
+    pub checks: Added<3, Checks>,
+    pub trust: Added<3, TrustSettings>,
+    /// If true, the repository stays the same, even if its URL seems to lead to another one.
+    pub renamed: Added<3, bool>,
+    /// The version that some of these values were copied from. Refused if the repository has changed
+    /// since. None if nothing was copied.
+    pub over: Option<Fence>,
+}
+
+impl ApplyCommand for PutRepo {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if *self.trust != TrustSettings::default() || *self.renamed || *self.checks != Checks::default() {
+            Release::THIRD
+        } else if *self.docker || *self.shares_actions || *self.public_badges {
+            Release::SECOND
+        } else {
+            Release::FIRST
+        }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let repo = Repo {
+            name: self.name.clone(),
+            clone_url: self.clone_url.clone(),
+            webhook_secret: self.webhook_secret.clone(),
+            access: self.access.clone(),
+            approve_forks: self.approve_forks,
+            labels: self.labels.clone(),
+            next_number: 1,
+            created_at: context.state.now,
+            version: context.fence,
+            docker: self.docker,
+            shares_actions: self.shares_actions,
+            public_badges: self.public_badges,
+            checks: self.checks,
+            trust: self.trust.clone(),
+        };
+        context.put_repo(self.id, repo, self.over, *self.renamed)
+    }
+}
+
+/// Removes a repository. Its runs stay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveRepo {
+    pub id: RepoId,
+}
+
+impl ApplyCommand for RemoveRepo {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.remove_repo(self.id)
+    }
+}
+
+impl ApplyContext<'_> {
     /// Registers a repository, or changes the one with this name. If `over` is set, the repository must still
     /// have that version.
-    pub(super) fn put_repo(&mut self, id: RepoId, new: Repo, over: Option<Fence>, renamed: bool) -> Answer {
+    pub(super) fn put_repo(
+        &mut self,
+        id: RepoId,
+        new: Repo,
+        over: Option<Fence>,
+        renamed: bool,
+    ) -> ApplyResult {
         if new.clone_url.is_empty() || new.clone_url.len() > 2048 {
             return Err(invalid("clone_url", "1 to 2048 bytes are allowed"));
         }
@@ -63,12 +158,12 @@ impl Applying<'_> {
         Ok(Reply::Repo { id: target, existed: existing.is_some() })
     }
 
-    /// Another source is another repository. Its new id keeps it from the mirrors, caches, volumes and runs of the old one.
-    fn replace_repo(&mut self, old: RepoId, id: RepoId, new: Repo) -> Answer {
+    /// Replaces a repository whose source has changed. The new id cuts it off from the old mirrors, caches, volumes and runs.
+    fn replace_repo(&mut self, old: RepoId, id: RepoId, new: Repo) -> ApplyResult {
         if id != old && self.state.repos.contains(&id) {
             return Err(invalid("id", "belongs to another repository"));
         }
-        // Their rules give no right, and nobody expects a deployment to lose its review.
+        // Keep the environments: their rules only restrict, and deployments must not silently lose their reviews.
         let environments: Vec<_> = self.state.environments_of(old).cloned().collect();
         self.remove_repo(old)?;
         self.put_repo(id, new, None, false)?;
@@ -78,7 +173,7 @@ impl Applying<'_> {
         Ok(Reply::Repo { id, existed: true })
     }
 
-    pub(super) fn remove_repo(&mut self, id: RepoId) -> Answer {
+    pub(super) fn remove_repo(&mut self, id: RepoId) -> ApplyResult {
         let repo = self.state.repos.remove(&id).ok_or_else(|| not_found("repository", id))?;
         self.state.scopes_changed();
         self.cancel_unreviewed(id);
@@ -97,20 +192,21 @@ impl Applying<'_> {
 
 /// Whether two clone URLs lead to the same repository, regardless of protocol and user.
 pub fn is_same_source(one: &str, other: &str) -> bool {
-    let (one, other) = (Place::of(one), Place::of(other));
-    let is_same =
-        |web: &Place, ssh: &Place| web.is_web && !ssh.is_web && web.path_after_scm() == Some(&ssh.path);
+    let (one, other) = (RepoLocation::of(one), RepoLocation::of(other));
+    let is_same = |web: &RepoLocation, ssh: &RepoLocation| {
+        web.is_web && !ssh.is_web && web.path_after_scm() == Some(&ssh.path)
+    };
     one.host == other.host && (one.path == other.path || is_same(&one, &other) || is_same(&other, &one))
 }
 
 /// The location of a repository, as forges compare it. Ports are ignored, because each protocol has its own.
-struct Place {
+struct RepoLocation {
     is_web: bool,
     host: String,
     path: String,
 }
 
-impl Place {
+impl RepoLocation {
     fn of(url: &str) -> Self {
         let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::Applying;
+use super::ApplyContext;
 use crate::{DeliveryId, KeyRecord, KeyTarget, Refusal, Reply, limits};
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     pub(super) fn known_delivery(&self, key: &Arc<str>) -> Option<(DeliveryId, [u8; 32])> {
         match self.state.keys.get(key)? {
             KeyRecord { target: KeyTarget::Delivery(id), digest, .. } => Some((*id, *digest)),
@@ -48,8 +48,8 @@ impl Applying<'_> {
         self.state.keys.insert(until, record);
     }
 
-    pub(super) fn forget_old_keys(&mut self, most: usize) {
-        for _ in 0..most {
+    pub(super) fn forget_old_keys(&mut self, max: usize) {
+        for _ in 0..max {
             let Some((oldest, ())) = self.state.key_ages.first() else { return };
             if self.state.now.millis_since(oldest.0) <= limits::KEY_WINDOW_MILLIS {
                 return;

@@ -38,7 +38,7 @@ impl ClusterState {
         Ok(again.map(|((id, _), _)| id).collect())
     }
 
-    /// The fate of each job, by index.
+    /// What the rerun does with each job, by index.
     pub(super) fn plan_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<Fate>, Refusal> {
         if self.repeatable(run)?.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
             return Err(wrong_state(format!("run {run}"), "of a removed repository", "a partial rerun"));
@@ -74,7 +74,7 @@ impl ClusterState {
         Ok(jobs.iter().map(|(id, _)| fate(*id)).collect())
     }
 
-    /// A group counts only if none of its members explains its outcome.
+    /// The jobs that did not succeed. Includes a group only if none of its members failed.
     fn failed_jobs(&self, run: RunId) -> Result<BTreeSet<u16>, Refusal> {
         let is_bad = |job: &Job| !matches!(job.outcome(), Some(Outcome::Succeeded | Outcome::Skipped));
         let bad = || self.jobs_of(run).filter(|(_, job)| is_bad(job));

@@ -2,13 +2,39 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::rerun_plan::{Fate, RerunScope};
 use super::runs::{Origin, Repeats};
-use super::{Answer, Applying, invalid, not_found, wrong_state};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
-    Added, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal, Release, Reply,
-    Run, RunId, SpecBytes, limits,
+    Added, Authority, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal,
+    Release, Reply, Right, Run, RunId, SpecBytes, limits,
 };
+
+/// Runs the same jobs again as a new run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rerun {
+    /// Id of the new run.
+    pub id: RunId,
+    /// The run to repeat. Must be finished.
+    pub of: RunId,
+    pub sender: String,
+    /// `Idempotency-Key`, scoped by the token's id. Empty if there is none.
+    pub key: String,
+}
+
+impl ApplyCommand for Rerun {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        context.rerun_once(self.id, self.of, None, &self.sender, &self.key)
+    }
+}
 
 impl ClusterState {
     /// The record of a run that can be run again.
@@ -26,15 +52,16 @@ impl ClusterState {
     }
 }
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     /// Repeats a run, but only once for each key. Without a scope, all jobs run again.
     pub(super) fn rerun_once(
         &mut self,
         id: RunId,
-        (of, scope): (RunId, Option<RerunScope>),
+        of: RunId,
+        scope: Option<RerunScope>,
         sender: &str,
         key: &str,
-    ) -> Answer {
+    ) -> ApplyResult {
         if key.is_empty() {
             return self.rerun(id, of, scope, sender);
         }
@@ -62,7 +89,7 @@ impl Applying<'_> {
         Ok(made)
     }
 
-    fn rerun(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>, sender: &str) -> Answer {
+    fn rerun(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>, sender: &str) -> ApplyResult {
         let old = self.state.repeatable(of)?.clone();
         let fates = match scope {
             Some(scope) => self.state.plan_rerun(of, scope)?,

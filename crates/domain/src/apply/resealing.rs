@@ -2,9 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, not_found};
-use crate::{Authority, CloneAs, Release, Reply, Repo, RepoId, Sealed};
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
+use crate::{Authority, CloneAs, Reply, Repo, RepoId, Sealed};
 
 /// Replaces a sealed secret of a repository with the same secret under another key. Changes nothing if the
 /// secret was changed or removed meanwhile.
@@ -19,17 +18,13 @@ pub struct Reseal {
     pub now: Sealed,
 }
 
-impl Later for Reseal {
-    fn since(&self) -> Release {
-        Release { major: 0, minor: 2 }
-    }
-
+impl ApplyCommand for Reseal {
     fn authority(&self) -> Authority {
         Authority::Leader
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let state = &mut applying.state;
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut context.state;
         let replace = |sealed: &mut Sealed| {
             if *sealed == self.was {
                 sealed.clone_from(&self.now);

@@ -1,18 +1,34 @@
 //! Removes finished runs from the state.
 
-use super::{Answer, Applying};
-use crate::{AttemptId, Changed, JobId, Reply, RunChange, RunId};
+use serde::{Deserialize, Serialize};
 
-impl Applying<'_> {
-    pub(super) fn forget_runs(&mut self, runs: &[RunId]) -> Answer {
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{AttemptId, Authority, Changed, JobId, Reply, RunChange, RunId};
+
+/// Removes finished runs that are past retention, with their jobs, attempts, specifications and keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetRuns {
+    /// Unfinished runs are skipped.
+    pub runs: Vec<RunId>,
+}
+
+impl ApplyCommand for ForgetRuns {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let runs = &self.runs;
         for id in runs {
-            if self.state.runs.get(id).is_some_and(|run| run.outcome.is_some()) {
-                self.forget_run(*id);
+            if context.state.runs.get(id).is_some_and(|run| run.outcome.is_some()) {
+                context.forget_run(*id);
             }
         }
         Ok(Reply::Done)
     }
+}
 
+impl ApplyContext<'_> {
     fn forget_attempt(&mut self, id: AttemptId) {
         let Some(attempt) = self.state.attempts.remove(&id) else { return };
         self.state.forget_log(id);

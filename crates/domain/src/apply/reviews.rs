@@ -1,39 +1,57 @@
 //! Holds the jobs of environments that require a review until somebody approves or rejects them.
 
-use super::{Answer, Applying, clipped, invalid, not_found, wrong_state};
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid, not_found, wrong_state};
 use crate::{
-    Claimant, ClusterState, Hold, Job, JobChange, JobId, JobState, Outcome, Reply, RepoId, Review, Run,
-    RunId, TokenId, shared,
+    Authority, Claimant, ClusterState, Hold, Job, JobChange, JobId, JobState, Outcome, Reply, RepoId, Review,
+    Right, Run, RunId, TokenId, shared,
 };
 
-impl Applying<'_> {
-    pub(super) fn review_job(&mut self, id: JobId, approve: bool, sender: &str) -> Answer {
-        let job = self.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
-        if self.state.hold(id) != Some(Hold::Review) || job.state != JobState::Held {
+/// Approves or rejects a job that waits for a review. A rejected job fails. Refused if the job does not
+/// wait for a review.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReviewJob {
+    pub job: JobId,
+    pub approve: bool,
+    pub sender: String,
+}
+
+impl ApplyCommand for ReviewJob {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { job: id, approve, ref sender } = *self;
+        let job = context.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
+        if context.state.hold(id) != Some(Hold::Review) || job.state != JobState::Held {
             return Err(wrong_state(format!("job {id}"), job.state.as_str(), "reviewing it"));
         }
         if sender.is_empty() {
             return Err(invalid("sender", "is empty"));
         }
-        if approve && self.state.is_own_review(id, self.by) {
+        if approve && context.state.is_own_review(id, context.by) {
             let state = "for an environment that wants somebody else than whoever asked for its run";
             return Err(wrong_state(format!("job {id}"), state, "approving it with the same token"));
         }
         if approve {
-            self.ask_for_review(id);
-            self.state.reviews.update(&id, |review| review.by = shared(sender));
-            self.job_changed(id, JobChange::Approved);
-            self.notice(id.run, None);
+            context.ask_for_review(id);
+            context.state.reviews.update(&id, |review| review.by = shared(sender));
+            context.job_changed(id, JobChange::Approved);
+            context.notice(id.run, None);
         } else {
             let environment = job.environment.as_deref().unwrap_or_default();
             let reason = format!("{sender} did not approve it for the environment {environment:?}");
-            self.state.reasons.insert(id, clipped(&reason));
-            self.move_job(id, JobState::Finished(Outcome::Failed));
+            context.state.reasons.insert(id, clipped(&reason));
+            context.move_job(id, JobState::Finished(Outcome::Failed));
         }
-        self.settle(id.run);
+        context.settle(id.run);
         Ok(Reply::Done)
     }
+}
 
+impl ApplyContext<'_> {
     /// Records that a job waits for a review.
     pub(super) fn ask_for_review(&mut self, id: JobId) {
         if !self.state.reviews.contains(&id) {

@@ -2,13 +2,80 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::rerun_plan::Fate;
-use super::{Answer, Applying, clipped, invalid};
+use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid};
 use crate::{
-    Changed, ClusterState, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition, JobId, JobState,
-    KeyTarget, NewJob, NewRun, Refusal, Reply, RepoId, Run, RunChange, RunId, RunKind, Sizing, SpecBytes,
-    TokenId, limits, shared, shared_list,
+    Authority, Changed, ClusterState, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition, JobId,
+    JobState, KeyTarget, NewJob, NewRun, Refusal, Release, Reply, RepoId, Right, Run, RunChange, RunId,
+    RunKind, Sizing, SpecBytes, TokenId, limits, shared, shared_list,
 };
+
+/// Submits an ad hoc run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubmitRun {
+    /// `Idempotency-Key`, scoped by the token's id. Empty if there is none.
+    pub key: String,
+    /// SHA-256 of the request.
+    pub digest: [u8; 32],
+    pub sender: String,
+    /// Must have exactly one job.
+    pub run: NewRun,
+    /// Refused with `QueueFull` if at least this many jobs are open.
+    pub max_open_jobs: u32,
+}
+
+impl ApplyCommand for SubmitRun {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if self.run.jobs.iter().any(|job| job.requirements.is_some() || job.image.is_some()) {
+            Release::SECOND
+        } else {
+            Release::FIRST
+        }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Submit)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { ref key, digest, ref sender, ref run, max_open_jobs } = *self;
+        if key.len() > limits::MAX_KEY_BYTES {
+            return Err(invalid(
+                "Idempotency-Key",
+                format!("{} bytes, the limit is {}", key.len(), limits::MAX_KEY_BYTES),
+            ));
+        }
+        let stored_key: Arc<str> = ["submit:", key].concat().into();
+        if !key.is_empty()
+            && let Some(reply) = context.known_run(&stored_key, key, digest)?
+        {
+            return Ok(reply);
+        }
+        if context.state.open_jobs >= max_open_jobs {
+            return Err(Refusal::QueueFull { open: context.state.open_jobs, limit: max_open_jobs });
+        }
+        if run.jobs.len() != 1 || run.error.is_some() {
+            return Err(invalid("run", "an ad hoc run has exactly one job"));
+        }
+        context.validate(run)?;
+        if context.state.runs.contains(&run.id) {
+            return Err(Refusal::AlreadyDone { what: format!("making the run {}", run.id) });
+        }
+        context.state.check_open_limits(None, 1)?;
+        if !key.is_empty() {
+            context.remember_key(stored_key, KeyTarget::Run(run.id), digest);
+        }
+        let number = context.take_number(None);
+        let event = Arc::new(Event { sender: sender.to_owned(), ..Event::of(EventKind::AdHoc) });
+        context
+            .create_run(run, Origin { repo: None, number, delivery: None, rerun_of: None, event, by: None });
+        Ok(Reply::Run { id: run.id, number, duplicate: false })
+    }
+}
 
 /// Where a run comes from.
 #[derive(Clone)]
@@ -32,47 +99,7 @@ pub(super) struct Repeats<'a> {
     pub(super) jobs: &'a [(JobId, Fate)],
 }
 
-impl Applying<'_> {
-    pub(super) fn submit_run(
-        &mut self,
-        key: &str,
-        digest: [u8; 32],
-        sender: &str,
-        run: &NewRun,
-        max_open_jobs: u32,
-    ) -> Answer {
-        if key.len() > limits::MAX_KEY_BYTES {
-            return Err(invalid(
-                "Idempotency-Key",
-                format!("{} bytes, the limit is {}", key.len(), limits::MAX_KEY_BYTES),
-            ));
-        }
-        let stored_key: Arc<str> = ["submit:", key].concat().into();
-        if !key.is_empty()
-            && let Some(reply) = self.known_run(&stored_key, key, digest)?
-        {
-            return Ok(reply);
-        }
-        if self.state.open_jobs >= max_open_jobs {
-            return Err(Refusal::QueueFull { open: self.state.open_jobs, limit: max_open_jobs });
-        }
-        if run.jobs.len() != 1 || run.error.is_some() {
-            return Err(invalid("run", "an ad hoc run has exactly one job"));
-        }
-        self.validate(run)?;
-        if self.state.runs.contains(&run.id) {
-            return Err(Refusal::AlreadyDone { what: format!("making the run {}", run.id) });
-        }
-        self.state.check_open_limits(None, 1)?;
-        if !key.is_empty() {
-            self.remember_key(stored_key, KeyTarget::Run(run.id), digest);
-        }
-        let number = self.take_number(None);
-        let event = Arc::new(Event { sender: sender.to_owned(), ..Event::of(EventKind::AdHoc) });
-        self.create_run(run, Origin { repo: None, number, delivery: None, rerun_of: None, event, by: None });
-        Ok(Reply::Run { id: run.id, number, duplicate: false })
-    }
-
+impl ApplyContext<'_> {
     /// Creates the records of a valid run.
     pub(super) fn create_run(&mut self, new: &NewRun, origin: Origin<'_>) {
         let (now, needs_approval) = (self.state.now, origin.event.needs_approval());
@@ -117,7 +144,7 @@ impl Applying<'_> {
             self.put_spec(id, job, &new.specs);
             let record = self.state.record_of(job, origin.repo);
             match origin.rerun_of.and_then(|of| of.jobs.get(index)) {
-                Some(old) => self.add_job_again(id, record, *old),
+                Some(&(old, fate)) => self.add_job_again(id, record, old, fate),
                 None => self.add_job(id, record, JobChange::State),
             }
             self.because(id, &job.skipped);

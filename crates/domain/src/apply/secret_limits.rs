@@ -5,22 +5,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::environments::key;
-use super::later::Later;
-use super::{Answer, Applying, PutEnvironmentSecret, invalid, not_found};
+use super::{ApplyCommand, ApplyContext, ApplyResult, PutEnvironmentSecret, invalid, not_found};
 use crate::trust::check_refs;
 use crate::{
-    Authority, ClusterState, EventKind, Refusal, Release, Reply, RepoId, Right, Sealed, limits, shared,
+    Authority, ClusterState, PutSecret, Refusal, Reply, RepoId, Right, Sealed, SecretLimits, limits, shared,
 };
-
-/// The runs that get a secret. A run must match each list that is not empty.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct SecretLimits {
-    /// Patterns of branches and full refs.
-    pub refs: Vec<String>,
-    pub events: Vec<EventKind>,
-    /// Paths or file names.
-    pub workflows: Vec<String>,
-}
 
 impl SecretLimits {
     fn check(&self) -> Result<(), Refusal> {
@@ -53,32 +42,30 @@ pub struct PutLimitedSecret {
     pub limits: SecretLimits,
 }
 
-impl Later for PutLimitedSecret {
-    fn since(&self) -> Release {
-        Release::THIRD
-    }
+impl ApplyCommand for PutLimitedSecret {
+    const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         self.limits.check()?;
         let (repo, name) = (self.repo, self.name.clone());
         let id = limits_key(repo, self.environment.as_deref(), &name);
         let stored = match &self.environment {
-            None => applying.state.secrets.get(&(repo, shared(&name))),
-            Some(_) => applying.state.environment_secrets.get(&id),
+            None => context.state.secrets.get(&(repo, shared(&name))),
+            Some(_) => context.state.environment_secrets.get(&id),
         };
         let value = self.value.as_ref().or(stored).cloned().ok_or_else(|| not_found("secret", &name))?;
         match self.environment.clone() {
-            None => applying.put_secret(repo, &name, &value)?,
-            Some(environment) => PutEnvironmentSecret { repo, environment, name, value }.apply(applying)?,
+            None => PutSecret { repo, name, value }.apply(context)?,
+            Some(environment) => PutEnvironmentSecret { repo, environment, name, value }.apply(context)?,
         };
         if self.limits == SecretLimits::default() {
-            applying.state.secret_limits.remove(&id);
+            context.state.secret_limits.remove(&id);
         } else {
-            applying.state.secret_limits.insert(id, self.limits.clone());
+            context.state.secret_limits.insert(id, self.limits.clone());
         }
         Ok(Reply::Done)
     }

@@ -1,38 +1,15 @@
 //! Signs browsers in and out (docs/adr/0026).
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
-use super::later::Later;
-use super::{Answer, Applying, invalid, not_found};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::limits::{MAX_PAD_BYTES, MAX_SESSIONS_PER_TOKEN, SESSION_MILLIS};
-use crate::{Authority, Digest, Fence, Release, Reply, Right, Timestamp, TokenId};
-
-/// A browser that is signed in with a token, or a link that signs one in.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Session {
-    pub token: TokenId,
-    /// Random bytes. The browser has the token's secret XOR these, so neither side alone knows the secret.
-    pub pad: Arc<[u8]>,
-    /// The entry of the first sign-in. All sessions that descend from it end together.
-    pub family: Fence,
-    pub expires_at: Timestamp,
-    /// Set for a link: until then it can be exchanged for a session, once.
-    pub link_until: Option<Timestamp>,
-}
-
-impl Session {
-    #[must_use]
-    pub fn is_valid(&self, now: Timestamp) -> bool {
-        now < self.expires_at && self.link_until.is_none_or(|until| now < until)
-    }
-}
+use crate::{Authority, Digest, Reply, Right, Session, Timestamp, TokenId};
 
 /// Creates a session or a link for the token that asks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSession {
-    /// SHA-256 of what the browser has.
+    /// SHA-256 of the browser's cookie, or of the link's code.
     pub key: Digest,
     pub pad: Vec<u8>,
     pub link_until: Option<Timestamp>,
@@ -40,35 +17,31 @@ pub struct OpenSession {
     pub from: Option<Digest>,
 }
 
-impl Later for OpenSession {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for OpenSession {
     fn authority(&self) -> Authority {
         Authority::Person(Right::Read)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        let token = applying.by.ok_or_else(|| invalid("token", "a session needs one"))?;
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let token = context.by.ok_or_else(|| invalid("token", "a session needs one"))?;
         if self.pad.len() > MAX_PAD_BYTES {
             return Err(invalid("token", format!("longer than {MAX_PAD_BYTES} bytes")));
         }
         // The same command, sent again after its answer was lost.
-        if applying.state.sessions.contains(&self.key) {
+        if context.state.sessions.contains(&self.key) {
             return Ok(Reply::Done);
         }
-        let (mut family, mut expires_at) = (applying.fence, applying.state.now.plus_millis(SESSION_MILLIS));
+        let (mut family, mut expires_at) = (context.fence, context.state.now.plus_millis(SESSION_MILLIS));
         if let Some(from) = &self.from {
-            let parent = applying.own_session(from).ok_or_else(|| not_found("session of token", token))?;
+            let parent = context.own_session(from).ok_or_else(|| not_found("session of token", token))?;
             (family, expires_at) = (parent.family, parent.expires_at);
             if parent.link_until.is_some() {
-                applying.state.sessions.remove(from);
+                context.state.sessions.remove(from);
             }
         }
-        applying.make_room_for_session(token);
+        context.make_room_for_session(token);
         let (pad, link_until) = (self.pad.as_slice().into(), self.link_until);
-        applying.state.sessions.insert(self.key, Session { token, pad, family, expires_at, link_until });
+        context.state.sessions.insert(self.key, Session { token, pad, family, expires_at, link_until });
         Ok(Reply::Done)
     }
 }
@@ -79,24 +52,20 @@ pub struct CloseSession {
     pub key: Digest,
 }
 
-impl Later for CloseSession {
-    fn since(&self) -> Release {
-        Release::SECOND
-    }
-
+impl ApplyCommand for CloseSession {
     fn authority(&self) -> Authority {
         Authority::Person(Right::Read)
     }
 
-    fn apply(&self, applying: &mut Applying<'_>) -> Answer {
-        if let Some(family) = applying.own_session(&self.key).map(|session| session.family) {
-            applying.end_sessions(|session| session.family == family);
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if let Some(family) = context.own_session(&self.key).map(|session| session.family) {
+            context.end_sessions(|session| session.family == family);
         }
         Ok(Reply::Done)
     }
 }
 
-impl Applying<'_> {
+impl ApplyContext<'_> {
     fn own_session(&self, key: &Digest) -> Option<&Session> {
         let session = self.state.sessions.get(key)?;
         (Some(session.token) == self.by && session.is_valid(self.state.now)).then_some(session)
@@ -108,7 +77,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Removes what has ended. At the token's limit its oldest link goes, too, or else its oldest session.
+    /// Removes expired sessions. If the token is at its limit, also removes its oldest link or session.
     fn make_room_for_session(&mut self, token: TokenId) {
         let (now, tokens) = (self.state.now, self.state.tokens.clone());
         self.end_sessions(|session| !session.is_valid(now) || !tokens.contains(&session.token));

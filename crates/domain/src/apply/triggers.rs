@@ -2,14 +2,77 @@
 
 use std::sync::Arc;
 
-use super::{Answer, Applying, invalid, not_found};
-use crate::trigger::ANY_WORKFLOW;
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::ANY_WORKFLOW;
 use crate::{
-    DeliveryId, Effect, Event, EventKind, Fence, Outcome, Refusal, Reply, RepoId, RunId, Schedule, Timestamp,
-    Triggers, WorkflowSummary, limits,
+    Authority, ClusterState, DeliveryId, Effect, Event, EventKind, Fence, Outcome, Refusal, Reply, RepoId,
+    RunId, Schedule, Timestamp, Triggers, WorkflowSummary, limits,
 };
 
-impl Applying<'_> {
+/// A scheduled time has come. Accepts one delivery for it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tick {
+    /// Id of the new delivery.
+    pub id: DeliveryId,
+    pub repo: RepoId,
+    /// Path of the workflow file.
+    pub path: String,
+    /// The cron expression as written in the workflow.
+    pub cron: String,
+    /// Time zone of the cron expression. Empty for UTC.
+    pub zone: String,
+    /// The scheduled time.
+    pub due: Timestamp,
+}
+
+impl ApplyCommand for Tick {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { id, repo, due, .. } = *self;
+        let (path, cron, zone) = (&*self.path, &*self.cron, &*self.zone);
+        let triggers = context.state.triggers.get(&repo).ok_or_else(|| not_found("schedule of", repo))?;
+        let same = |one: &Schedule| (&*one.path, &*one.cron, &*one.zone) == (path, cron, zone);
+        let known = triggers.schedules.iter().find(|one| same(one));
+        let known = known.ok_or_else(|| not_found("schedule of", path))?;
+        if due <= known.last || context.state.deliveries.contains(&id) {
+            return Err(Refusal::AlreadyDone { what: format!("{path} at {}", due.0) });
+        }
+        // The leader's clock may be slightly ahead of the replicated time, but not by a day.
+        if due.millis_since(context.state.now) > 24 * 3600 * 1000 {
+            return Err(invalid("due", "it is more than a day away"));
+        }
+        let event = Event {
+            git_ref: triggers.git_ref.clone(),
+            sender: "schedule".to_owned(),
+            title: cron.to_owned(),
+            payload: payload(cron, zone),
+            ..Event::of(EventKind::Schedule)
+        };
+        let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
+        let schedules = triggers.schedules.iter().map(moved).collect();
+        context.state.triggers.update(&repo, |triggers| triggers.schedules = schedules);
+        // If a delivery of this schedule is still pending (for example because the git server is down), it
+        // also counts for this time.
+        let waits = context.state.pending_deliveries.iter().find(|(id, ())| {
+            let delivery = context.state.deliveries.get(id);
+            delivery.is_some_and(|one| one.repo == repo && *one.event == event && &*one.only_path == path)
+        });
+        if let Some(id) = waits.map(|(id, ())| *id) {
+            return Ok(Reply::Delivery { id, duplicate: true });
+        }
+        context.put_delivery(id, repo, None, event, path);
+        Ok(Reply::Delivery { id, duplicate: false })
+    }
+}
+
+impl ApplyContext<'_> {
     /// Replaces a repository's triggers with those on its default branch. A known schedule continues from its
     /// last time.
     pub(super) fn set_triggers(&mut self, repo: RepoId, new: &Triggers, read_by: Fence) {
@@ -30,49 +93,6 @@ impl Applying<'_> {
             Triggers { schedules: schedules.collect(), follows, workflows, read_by, ..new.clone() };
         self.state.triggers.insert(repo, triggers);
         self.effects.push(Effect::WakeClock);
-    }
-
-    /// Accepts a delivery for a scheduled time. This happens only once, because the same entry moves the
-    /// schedule on.
-    pub(super) fn tick(
-        &mut self,
-        id: DeliveryId,
-        repo: RepoId,
-        (path, cron, zone): (&str, &str, &str),
-        due: Timestamp,
-    ) -> Answer {
-        let triggers = self.state.triggers.get(&repo).ok_or_else(|| not_found("schedule of", repo))?;
-        let same = |one: &Schedule| (&*one.path, &*one.cron, &*one.zone) == (path, cron, zone);
-        let known = triggers.schedules.iter().find(|one| same(one));
-        let known = known.ok_or_else(|| not_found("schedule of", path))?;
-        if due <= known.last || self.state.deliveries.contains(&id) {
-            return Err(Refusal::AlreadyDone { what: format!("{path} at {}", due.0) });
-        }
-        // The leader's clock may be slightly ahead of the replicated time, but not by a day.
-        if due.millis_since(self.state.now) > 24 * 3600 * 1000 {
-            return Err(invalid("due", "it is more than a day away"));
-        }
-        let event = Event {
-            git_ref: triggers.git_ref.clone(),
-            sender: "schedule".to_owned(),
-            title: cron.to_owned(),
-            payload: payload(cron, zone),
-            ..Event::of(EventKind::Schedule)
-        };
-        let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
-        let schedules = triggers.schedules.iter().map(moved).collect();
-        self.state.triggers.update(&repo, |triggers| triggers.schedules = schedules);
-        // If a delivery of this schedule is still pending (for example because the git server is down), it
-        // also counts for this time.
-        let waits = self.state.pending_deliveries.iter().find(|(id, ())| {
-            let delivery = self.state.deliveries.get(id);
-            delivery.is_some_and(|one| one.repo == repo && *one.event == event && &*one.only_path == path)
-        });
-        if let Some(id) = waits.map(|(id, ())| *id) {
-            return Ok(Reply::Delivery { id, duplicate: true });
-        }
-        self.put_delivery(id, (repo, None), event, path);
-        Ok(Reply::Delivery { id, duplicate: false })
     }
 
     /// Called when a run was created (no outcome) or has finished. Workflows that follow it get a delivery on
@@ -116,7 +136,7 @@ impl Applying<'_> {
             let mark = 2 * number as u128 + u128::from(outcome.is_some());
             let id = DeliveryId(run_id.0 ^ (mark + 1));
             if !self.state.deliveries.contains(&id) {
-                self.put_delivery(id, (repo, by), event.clone(), path);
+                self.put_delivery(id, repo, by, event.clone(), path);
             }
         }
     }
@@ -133,5 +153,23 @@ fn payload(cron: &str, zone: &str) -> String {
     match zone {
         "" => format!("{{\"schedule\":\"{cron}\"}}"),
         zone => format!("{{\"schedule\":\"{cron}\",\"timezone\":\"{zone}\"}}"),
+    }
+}
+
+impl ClusterState {
+    /// Whether a workflow of the default branch listens for events of this kind and activity type. None if that
+    /// is not known: the branch was not pushed yet, or its last push is still being read.
+    #[must_use]
+    pub fn listens(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
+        let triggers = self.triggers.get(&repo)?;
+        let events = triggers.events.as_ref()?;
+        let is_changing = self.pending_deliveries.iter().any(|(id, ())| {
+            self.deliveries.get(id).is_some_and(|one| {
+                one.repo == repo && one.event.kind == EventKind::Push && one.event.git_ref == triggers.git_ref
+            })
+        });
+        let is_heard =
+            |(of, asked): &(EventKind, String)| *of == kind && (asked.is_empty() || asked == action);
+        (!is_changing).then(|| events.iter().any(is_heard))
     }
 }

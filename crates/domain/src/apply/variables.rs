@@ -2,13 +2,62 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::secrets::check_name;
-use super::{Answer, Applying, invalid, not_found};
-use crate::{ClusterState, Refusal, Reply, RepoId, limits, shared};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::{Authority, ClusterState, Refusal, Reply, RepoId, Right, limits, shared};
+
+/// Adds a variable to a repository, or changes its value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutVariable {
+    pub repo: RepoId,
+    /// Follows the rules for names of secrets.
+    pub name: String,
+    pub value: String,
+}
+
+impl ApplyCommand for PutVariable {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { repo, ref name, ref value } = *self;
+        if !context.state.repos.contains(&repo) {
+            return Err(not_found("repository", repo));
+        }
+        check(name, value, context.state.variables_of(repo), "repository")?;
+        let value = if crate::planted_bugs::diverging() { "" } else { value };
+        context.state.variables.insert((repo, shared(name)), shared(value));
+        Ok(Reply::Done)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveVariable {
+    pub repo: RepoId,
+    pub name: String,
+}
+
+impl ApplyCommand for RemoveVariable {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let Self { repo, ref name } = *self;
+        let gone = context.state.variables.remove(&(repo, shared(name)));
+        gone.map(|_| Reply::Done).ok_or_else(|| not_found("variable", name))
+    }
+}
 
 /// Checks a variable against the limits, together with those that its `owner` already has.
 pub(super) fn check<'a>(
-    (name, value): (&str, &str),
+    name: &str,
+    value: &str,
     known: impl Iterator<Item = (&'a str, &'a str)>,
     owner: &str,
 ) -> Result<(), Refusal> {
@@ -30,22 +79,7 @@ pub(super) fn check<'a>(
     Ok(())
 }
 
-impl Applying<'_> {
-    pub(super) fn put_variable(&mut self, repo: RepoId, name: &str, value: &str) -> Answer {
-        if !self.state.repos.contains(&repo) {
-            return Err(not_found("repository", repo));
-        }
-        check((name, value), self.state.variables_of(repo), "repository")?;
-        let value = if crate::planted::diverging() { "" } else { value };
-        self.state.variables.insert((repo, shared(name)), shared(value));
-        Ok(Reply::Done)
-    }
-
-    pub(super) fn remove_variable(&mut self, repo: RepoId, name: &str) -> Answer {
-        let gone = self.state.variables.remove(&(repo, shared(name)));
-        gone.map(|_| Reply::Done).ok_or_else(|| not_found("variable", name))
-    }
-
+impl ApplyContext<'_> {
     pub(super) fn forget_variables(&mut self, repo: RepoId) {
         let names: Vec<Arc<str>> = self.state.variables_of(repo).map(|(name, _)| shared(name)).collect();
         for name in names {

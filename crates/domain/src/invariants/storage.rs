@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Check, broken, is_held};
-use crate::{ClusterState, Place};
+use crate::{ClusterState, CopyLocation};
 
 /// O-1: `copies` lists exactly the blobs in use, with the number of their uses. No copy is on a removed node.
 pub(super) fn copies_are_of_the_blobs_in_use(state: &ClusterState) -> Check {
@@ -16,7 +16,7 @@ pub(super) fn copies_are_of_the_blobs_in_use(state: &ClusterState) -> Check {
         return broken("O-1", format!("listed {listed:?}, used {used:?}"));
     }
     let mut places = state.copies.iter().flat_map(|(_, copies)| copies.places.iter());
-    match places.find(|place| matches!(place, Place::Node(node) if state.removed.contains(node))) {
+    match places.find(|place| matches!(place, CopyLocation::Node(node) if state.removed.contains(node))) {
         Some(place) => broken("O-1", format!("a copy is on the removed {place:?}")),
         None => Ok(()),
     }
@@ -58,7 +58,7 @@ pub(super) fn growing_logs_have_a_second_node(state: &ClusterState) -> Check {
     {
         let second = state.open_logs.get(id).copied().flatten();
         let is_right = match second {
-            Some(second) => second != attempt.node && state.is_live(Place::Node(second)),
+            Some(second) => second != attempt.node && state.is_live(CopyLocation::Node(second)),
             None => state.second_node(attempt.node).is_none(),
         };
         if !is_right {

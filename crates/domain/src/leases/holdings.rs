@@ -32,7 +32,7 @@ fn attempt_of(holding: &Holding) -> AttemptId {
 }
 
 impl Heartbeat {
-    /// Makes up for effects and requests that were lost.
+    /// The requests that bring the node in line with the state, in case earlier ones were lost.
     #[must_use]
     pub fn corrections(&self, state: &ClusterState) -> Vec<Correction> {
         let cancel = |holding: &Holding| Correction::Cancel(attempt_of(holding), holding.fence);
@@ -50,7 +50,7 @@ impl Heartbeat {
     }
 }
 
-/// Placements that their nodes, in these boots, do not hold, and since when.
+/// Placements that are missing from their node's heartbeats, each with the time it was first missed.
 #[derive(Debug, Default)]
 pub struct Unheld(BTreeMap<(AttemptId, Fence, BootId), Duration>);
 

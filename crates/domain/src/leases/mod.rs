@@ -10,16 +10,16 @@
 //! Every time here is a reading of the leader's monotonic clock, counted from the start of its first confirmation.
 
 mod absence;
+mod cooldown;
 mod holdings;
-mod rest;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use absence::{Absence, Absences};
+use cooldown::Rest;
 pub use holdings::{Correction, Heartbeat, Unheld};
-use rest::Rest;
 
 use crate::{BootId, ClusterState, Effect, EndReservation, Node, NodeId, Outcome, Plan};
 
@@ -30,7 +30,7 @@ const SILENT: u32 = 5;
 /// node that is gone.
 const SILENT_MIN: Duration = Duration::from_millis(250);
 const SILENT_MAX: Duration = Duration::from_secs(10);
-/// A reservation ends when its node has been no candidate for this long. A new leader or a short rest must not
+/// A reservation ends when its node has been no candidate for this long. A new leader or a short cooldown must not
 /// cost a job the room that it has waited for.
 const STRANDED: Duration = Duration::from_secs(60);
 
@@ -221,7 +221,7 @@ impl LeaseTable {
         self.rests.entry(node).or_default().add_loss(now)
     }
 
-    /// Learns from an effect how an attempt has ended. Returns the node that must rest, and for how long.
+    /// Starts or resets a node's cooldown when an attempt ends. Returns the node and the length of a new cooldown.
     pub fn notice(
         &mut self,
         state: &ClusterState,

@@ -8,14 +8,14 @@
 
 use std::collections::BTreeMap;
 
+use super::locality::{Content, Warmth};
 use super::node_set::NodeSet;
 use super::nodes::{Nodes, STEPS};
 use super::shapes::Shape;
-use super::warmth::{Content, Warmth};
 use crate::{ClusterState, Job, JobId, JobState, RepoId, RunId};
 
 /// Each of image, sources and caches outweighs a tenth of a node's load. More would fill one node while others
-/// are idle, and those would never get warm.
+/// are idle, and those would never get the image, sources or caches.
 const BONUS: usize = STEPS / 10;
 
 /// Lives for one plan.

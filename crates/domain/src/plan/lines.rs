@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::seen::Seen;
+use super::last_state::Seen;
 use super::shapes::{ShapeId, Shapes};
-use crate::tree::Tree;
+use crate::table::Tree;
 use crate::{ClusterState, JobId, QueueKey, RepoId, Turn};
 
 pub(super) type LineId = (Option<RepoId>, ShapeId);

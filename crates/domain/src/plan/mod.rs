@@ -1,25 +1,25 @@
 //! Decides which queued job goes to which node (docs/adr/0028-the-queue.md).
 
 mod choosing;
+mod last_state;
 mod lines;
+mod locality;
 mod node_set;
 mod nodes;
 mod preemption;
 mod round;
-mod seen;
 mod shapes;
 mod turns;
-mod warmth;
 
 use std::collections::BTreeSet;
 
+use last_state::Seen;
 use lines::Lines;
+use locality::Warmth;
 use nodes::Nodes;
-use seen::Seen;
 use shapes::Shapes;
-use warmth::Warmth;
 
-use crate::{ClusterState, Command, NodeId, Placement, Reserve, Timestamp};
+use crate::{ClusterState, Command, NodeId, Place, Placement, Reserve, Timestamp};
 
 #[must_use]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Plan {
 
     /// The commands to propose, in this order. None is refused if the state has not changed since the plan.
     pub fn commands(self) -> impl Iterator<Item = Command> {
-        let place = (!self.placements.is_empty()).then_some(Command::Place { placements: self.placements });
+        let place = (!self.placements.is_empty()).then_some(Place { placements: self.placements }.into());
         self.reservations.into_iter().map(Command::from).chain(place)
     }
 }

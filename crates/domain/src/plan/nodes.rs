@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::last_state::Seen;
 use super::node_set::{NodeSet, ones};
-use super::seen::Seen;
 use crate::queue::{Amount, Host, Sign};
 use crate::{ClusterState, NodeId, Strategy};
 
@@ -24,7 +24,7 @@ pub(super) struct Nodes {
     levels: Vec<(NodeSet, usize)>,
     /// One bit for each level that has nodes.
     used_levels: u128,
-    /// The nodes whose free room includes what the last plan wanted, rather than what the state says.
+    /// The nodes whose free resources the last plan changed. The next update resets them from the state.
     planned: NodeSet,
     /// The candidates of the present plan.
     pub(super) offered: NodeSet,
@@ -48,7 +48,7 @@ impl Journal {
         self.positions.push(at);
     }
 
-    /// A journal in which no cursor of this one is valid.
+    /// An empty change log in which all existing cursors are invalid.
     fn successor(&self) -> Self {
         Self { forgotten: self.forgotten + self.positions.len() + 1, positions: Vec::new() }
     }

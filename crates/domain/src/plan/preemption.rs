@@ -33,7 +33,8 @@ pub(super) fn below_on(
 pub(super) fn find_victims(
     state: &ClusterState,
     nodes: &Nodes,
-    (wanted, priority): (&Amount, i8),
+    wanted: &Amount,
+    priority: i8,
     among: impl Iterator<Item = (JobId, NodeId)>,
     is_usable: impl Fn(usize) -> bool,
     is_affordable: impl Fn(usize) -> bool,

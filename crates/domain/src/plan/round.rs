@@ -96,8 +96,8 @@ impl<'a> Round<'a> {
     fn serve_reserved(&mut self, job: &Waiting, at: usize) {
         self.keep_room(job, at, false);
         if self.is_within_limits(job) {
-            if let Some(choice) = self.choose(job) {
-                return self.place(job, choice);
+            if let Some((at, record)) = self.choose(job) {
+                return self.place(job, at, record);
             }
             if self.may_preempt()
                 && self.state.preempted.iter().all(|(_, by)| *by != job.turn.job)
@@ -110,8 +110,8 @@ impl<'a> Round<'a> {
         self.keep_room(job, at, true);
     }
 
-    /// A share that uses much of one kind of node never has its turn on a scarce kind. So that nobody waits for
-    /// ever, the first job of each share goes ahead of all shares now and then.
+    /// Prevents starvation: now and then, each share's first job goes ahead of all shares. Otherwise a share that
+    /// uses many common nodes would never get a scarce one.
     fn serve_out_of_turn(&mut self) {
         let (state, now) = (self.state, self.now);
         let is_long_ago = |at| now.millis_since(at) >= OUT_OF_TURN_MILLIS;
@@ -134,14 +134,14 @@ impl<'a> Round<'a> {
         self.state.jobs.get(&job.turn.job).is_some_and(|job| self.now.millis_since(job.queued_at) >= millis)
     }
 
-    /// Does one thing for the line whose turn it is.
+    /// Places, reserves for or blocks the first job of the line whose turn it is.
     fn serve(&mut self, line: usize) {
         let job = self.turns.head(line).clone();
         if !self.is_within_limits(&job) {
             self.turns.block(line);
-        } else if let Some(choice) = self.choose(&job) {
-            if !self.reserve_for_passed(choice.0, &job.tenant.share) {
-                self.place(&job, choice);
+        } else if let Some((at, record)) = self.choose(&job) {
+            if !self.reserve_for_passed(at, &job.tenant.share) {
+                self.place(&job, at, record);
                 self.turns.advance(line);
             }
         } else if let Some((at, victims)) = self.victims_for(&job, None) {
@@ -185,7 +185,7 @@ impl<'a> Round<'a> {
             return None;
         }
         let (shape, priority) = (self.shapes.get(job.shape), self.state.jobs.get(&job.turn.job)?.priority);
-        let (state, nodes, wanted) = (self.state, &*self.nodes, (&shape.amount, priority));
+        let (state, nodes, wanted) = (self.state, &*self.nodes, &shape.amount);
         let is_usable =
             |at| shape.suitable.contains(at) && nodes.offered.contains(at) && !self.reserved.contains(at);
         let is_affordable = |jobs| state.may_preempt(self.victims + jobs, self.now);
@@ -194,6 +194,7 @@ impl<'a> Round<'a> {
                 state,
                 nodes,
                 wanted,
+                priority,
                 below_on(state, priority, nodes.id(at)),
                 is_usable,
                 is_affordable,
@@ -202,7 +203,8 @@ impl<'a> Round<'a> {
         if found.is_some() || self.no_victims.get(&job.shape) >= Some(&priority) {
             return found;
         }
-        let found = find_victims(state, nodes, wanted, below(state, priority), is_usable, is_affordable);
+        let found =
+            find_victims(state, nodes, wanted, priority, below(state, priority), is_usable, is_affordable);
         if found.is_none() {
             self.no_victims.insert(job.shape, priority);
         }
@@ -240,7 +242,7 @@ impl<'a> Round<'a> {
         usable.min_by_key(|at| self.nodes.load(*at))
     }
 
-    fn place(&mut self, job: &Waiting, (at, record): (usize, &Job)) {
+    fn place(&mut self, job: &Waiting, at: usize, record: &Job) {
         let shape = self.shapes.get(job.shape);
         self.nodes.change_room(at, Sign::Minus, &shape.amount);
         self.planned.add(self.state.start_limits(&job.tenant, &shape.example.labels), 1, 1);

@@ -19,7 +19,7 @@ pub(super) struct Waiting {
     pub(super) tenant: Arc<Tenant>,
 }
 
-/// How far a plan has come in a line.
+/// A plan's position in a line.
 struct Cursor<'a> {
     jobs: &'a Line,
     /// Some of the jobs after the head, once they were looked up.

@@ -1,4 +1,4 @@
-//! Arithmetic on everything that jobs take from a node.
+//! Adds and subtracts resources: slots, CPU, memory, disk and devices.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,8 @@ use std::sync::Arc;
 use super::Sign;
 use crate::JobDefinition;
 
-/// What jobs take, or what a node has or has left. What is left can be negative: a node may come back smaller.
+/// Resources that jobs use, or a node's total or free resources. Free resources can be negative, because a node may
+/// restart with less capacity.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Amount {
     pub slots: i64,
@@ -16,13 +17,13 @@ pub struct Amount {
     pub disk_mib: i64,
     /// By kind. Has no zeros.
     pub devices: BTreeMap<Arc<str>, i64>,
-    /// Of jobs: how many take a fair part of their node's memory. `memory_mib` has only the least that this can be.
+    /// For jobs: how many get an equal part of their node's memory. `memory_mib` counts only their minimum.
     pub fair_parts: i64,
-    /// Of a node: how much more than that least amount a fair part is.
+    /// For a node: by how much such a part exceeds that minimum.
     pub fair_extra_mib: i64,
 }
 
-/// What a node has too little of.
+/// The resource that a node is short of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shortage<'a> {
     Cpu,
@@ -88,7 +89,7 @@ impl Amount {
         rest
     }
 
-    /// The first thing of which `wanted` has more. Disk space and devices count only if they are wanted.
+    /// The first resource that falls short of `wanted`. Disk space and devices count only if they are requested.
     #[inline]
     pub(crate) fn shortage<'a>(&self, wanted: &'a Self) -> Option<Shortage<'a>> {
         if self.cpu_millis < wanted.cpu_millis {

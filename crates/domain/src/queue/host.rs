@@ -1,82 +1,12 @@
-//! A node as a place for jobs: what it is, what it has, and why it cannot take a job.
+//! Matches a job against a node, and says why the node cannot take it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use serde::{Deserialize, Serialize};
-
-use super::requirements::{check_count, check_devices, check_word};
 use super::{Amount, Expression, Shortage};
-use crate::limits::{MAX_CONTENTS, MAX_NAME_BYTES, MAX_TRAITS};
-use crate::{Absence, ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, RepoId, Resources};
-
-/// The pool of nodes that name none.
-pub const DEFAULT_POOL: &str = "default";
-/// The attributes that [`Host::has_value`] derives.
-const DERIVED: [&str; 5] = ["name", "pool", "cpus", "memory_mib", "disk_mib"];
-
-/// What a node announces about itself after it has registered.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct NodeTraits {
-    pub pool: String,
-    pub attributes: BTreeMap<String, String>,
-    /// The node takes only jobs that tolerate all of these.
-    pub taints: BTreeSet<String>,
-    /// The disk space that jobs may reserve.
-    pub disk_mib: u32,
-    /// The ids of the devices of each kind. Only the node knows what an id means.
-    pub devices: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-}
-
-impl Default for NodeTraits {
-    fn default() -> Self {
-        let (attributes, taints, devices) = Default::default();
-        Self { pool: DEFAULT_POOL.to_owned(), attributes, taints, disk_mib: 0, devices }
-    }
-}
-
-impl NodeTraits {
-    /// Says what is wrong.
-    pub fn check(&self) -> Result<(), String> {
-        check_word("pool", &self.pool)?;
-        check_count("attributes", self.attributes.len(), MAX_TRAITS)?;
-        check_count("taints", self.taints.len(), MAX_TRAITS)?;
-        check_count("kinds of devices", self.devices.len(), MAX_TRAITS)?;
-        for (name, value) in &self.attributes {
-            check_word("attribute", name)?;
-            check_count(&format!("bytes in the attribute {name}"), value.len(), MAX_NAME_BYTES)?;
-            if DERIVED.contains(&name.as_str()) {
-                return Err(format!("cannot set the attribute {name}: Troupe sets it"));
-            }
-        }
-        for (kind, ids) in &self.devices {
-            check_devices(kind, ids.len())?;
-        }
-        let id_bytes = self.devices.values().flatten().map(|id| id.len()).sum();
-        check_count("bytes of device ids", id_bytes, MAX_TRAITS * MAX_NAME_BYTES)?;
-        self.taints.iter().try_for_each(|taint| check_word("taint", taint))
-    }
-}
-
-/// What a node has on its disk that lets jobs start faster. Only a hint: it may be out of date.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Contents {
-    /// In the same form as [`crate::NewJob::image`].
-    pub images: BTreeSet<Arc<str>>,
-    /// The repositories whose sources it has fetched.
-    pub sources: BTreeSet<RepoId>,
-}
-
-impl Contents {
-    pub(crate) fn check(&self) -> Result<(), String> {
-        check_count("images", self.images.len(), MAX_CONTENTS)?;
-        check_count("repositories", self.sources.len(), MAX_CONTENTS)?;
-        self.images
-            .iter()
-            .try_for_each(|image| check_count("bytes in an image's name", image.len(), MAX_NAME_BYTES))
-    }
-}
+use crate::{
+    Absence, ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, NodeTraits, Resources,
+};
 
 /// Why a node cannot take a job. The later the variant, the closer the node is to taking it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

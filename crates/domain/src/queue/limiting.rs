@@ -2,32 +2,48 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::RangeInclusive;
-
-use serde::{Deserialize, Serialize};
+use std::sync::LazyLock;
 
 use super::{Limits, Scope, Tenant};
-use crate::{ClusterState, JobId, Labels, Refusal, RepoId, Timestamp};
+use crate::{Allowance, ClusterState, JobId, Labels, Meter, Policy, Refusal, RepoId, Timestamp};
 
-/// Events whose rate is limited. The state numbers the recent ones and keeps their times. The limit therefore
-/// holds for every window, which a token bucket would not guarantee.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Meter {
-    Starts(Scope),
-    Preemptions,
-}
-
-impl Meter {
-    fn is_recent(&self, at: Timestamp, now: Timestamp) -> bool {
-        let window = match self {
-            Self::Starts(_) => 60_000,
-            Self::Preemptions => 3_600_000,
-        };
-        now.millis_since(at) < window
+impl ClusterState {
+    #[must_use]
+    pub fn policy(&self) -> &Policy {
+        static DEFAULT: LazyLock<Policy> = LazyLock::new(Policy::default);
+        self.stored_policy.get(&()).map_or(&DEFAULT, |policy| policy)
     }
 
-    fn events(&self) -> RangeInclusive<(Self, u64)> {
-        (self.clone(), 0)..=(self.clone(), u64::MAX)
+    /// What the policy grants a scope, including the defaults.
+    #[must_use]
+    pub fn allowance(&self, scope: &Scope) -> Allowance {
+        let policy = self.policy();
+        let only = |limits: &Limits| Allowance { weight: None, limits: *limits };
+        match scope {
+            Scope::Cluster => only(&policy.cluster),
+            Scope::Label(label) => policy.labels.get(label).map(only).unwrap_or_default(),
+            Scope::Group(name) => policy.groups.get(name).map(|group| group.allowance).unwrap_or_default(),
+            Scope::Repo(None) => policy.ad_hoc.or(policy.defaults),
+            Scope::Repo(Some(id)) => {
+                let own = self.repos.get(id).and_then(|repo| policy.repos.get(&repo.name));
+                own.map_or(policy.defaults, |own| own.or(policy.defaults))
+            }
+        }
+    }
+
+    /// A scope in words, such as "repository acme/web".
+    #[must_use]
+    pub fn scope_in_words(&self, scope: &Scope) -> String {
+        match scope {
+            Scope::Cluster => "the cluster".to_owned(),
+            Scope::Label(label) => format!("label {label:?}"),
+            Scope::Group(name) => format!("group {name}"),
+            Scope::Repo(None) => "ad hoc jobs".to_owned(),
+            Scope::Repo(Some(id)) => match self.repos.get(id) {
+                Some(repo) => format!("repository {}", repo.name),
+                None => "a removed repository".to_owned(),
+            },
+        }
     }
 }
 

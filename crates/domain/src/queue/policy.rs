@@ -1,14 +1,14 @@
 //! The settings of the queue. They are replicated, so that every node enforces the same limits.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::requirements::{check_count, check_word};
 use super::{Machines, MissingLabels};
 use crate::limits::{MAX_NAME_BYTES, MAX_POLICY_ITEMS};
-use crate::{Added, ClusterState, RepoId, RepoName};
+use crate::{Added, RepoId, RepoName};
 
 const MAX_AGING_SECONDS: u32 = 24 * 3600;
 const MAX_WEIGHT: u32 = 10_000;
@@ -182,7 +182,7 @@ impl Allowance {
         self.limits.check(at)
     }
 
-    fn or(self, other: Self) -> Self {
+    pub(super) fn or(self, other: Self) -> Self {
         let limits = Limits {
             jobs_at_once: self.limits.jobs_at_once.or(other.limits.jobs_at_once),
             starts_per_minute: self.limits.starts_per_minute.or(other.limits.starts_per_minute),
@@ -192,49 +192,9 @@ impl Allowance {
     }
 }
 
-pub(super) fn check_range(key: &str, value: Option<u32>, least: u32, most: u32) -> Result<(), String> {
-    match value.filter(|value| !(least..=most).contains(value)) {
-        Some(value) => Err(format!("{key} is {value}, expected {least} to {most}")),
+pub(super) fn check_range(key: &str, value: Option<u32>, least: u32, max: u32) -> Result<(), String> {
+    match value.filter(|value| !(least..=max).contains(value)) {
+        Some(value) => Err(format!("{key} is {value}, expected {least} to {max}")),
         None => Ok(()),
-    }
-}
-
-impl ClusterState {
-    #[must_use]
-    pub fn policy(&self) -> &Policy {
-        static DEFAULT: LazyLock<Policy> = LazyLock::new(Policy::default);
-        self.stored_policy.get(&()).map_or(&DEFAULT, |policy| policy)
-    }
-
-    /// What the policy grants a scope, including the defaults.
-    #[must_use]
-    pub fn allowance(&self, scope: &Scope) -> Allowance {
-        let policy = self.policy();
-        let only = |limits: &Limits| Allowance { weight: None, limits: *limits };
-        match scope {
-            Scope::Cluster => only(&policy.cluster),
-            Scope::Label(label) => policy.labels.get(label).map(only).unwrap_or_default(),
-            Scope::Group(name) => policy.groups.get(name).map(|group| group.allowance).unwrap_or_default(),
-            Scope::Repo(None) => policy.ad_hoc.or(policy.defaults),
-            Scope::Repo(Some(id)) => {
-                let own = self.repos.get(id).and_then(|repo| policy.repos.get(&repo.name));
-                own.map_or(policy.defaults, |own| own.or(policy.defaults))
-            }
-        }
-    }
-
-    /// A scope in words, such as "repository acme/web".
-    #[must_use]
-    pub fn scope_in_words(&self, scope: &Scope) -> String {
-        match scope {
-            Scope::Cluster => "the cluster".to_owned(),
-            Scope::Label(label) => format!("label {label:?}"),
-            Scope::Group(name) => format!("group {name}"),
-            Scope::Repo(None) => "ad hoc jobs".to_owned(),
-            Scope::Repo(Some(id)) => match self.repos.get(id) {
-                Some(repo) => format!("repository {}", repo.name),
-                None => "a removed repository".to_owned(),
-            },
-        }
     }
 }

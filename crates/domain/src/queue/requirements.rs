@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Expression;
+use crate::Added;
 use crate::limits::{MAX_DEVICES, MAX_PREFERENCES, MAX_TRAITS, MAX_WORD_BYTES};
-use crate::{Added, JobDefinition};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Requirements {
@@ -24,7 +24,7 @@ pub struct Requirements {
     pub preemptible: bool,
 }
 
-static NONE: Requirements = Requirements {
+pub(crate) static NO_REQUIREMENTS: Requirements = Requirements {
     require: None,
     prefer: Vec::new(),
     tolerate: BTreeSet::new(),
@@ -37,7 +37,7 @@ impl Requirements {
     /// The form that jobs store. It takes no space if nothing is required.
     #[must_use]
     pub fn stored(self) -> Added<2, Option<Arc<Self>>> {
-        (self != NONE).then(|| Arc::new(self)).into()
+        (self != NO_REQUIREMENTS).then(|| Arc::new(self)).into()
     }
 
     /// Says what is wrong.
@@ -47,13 +47,6 @@ impl Requirements {
         check_count("kinds of devices", self.devices.len(), MAX_TRAITS)?;
         self.tolerate.iter().try_for_each(|taint| check_word("taint", taint))?;
         self.devices.iter().try_for_each(|(kind, count)| check_devices(kind, usize::from(*count)))
-    }
-}
-
-impl JobDefinition {
-    #[must_use]
-    pub fn requirements(&self) -> &Requirements {
-        self.requirements.as_deref().unwrap_or(&NONE)
     }
 }
 

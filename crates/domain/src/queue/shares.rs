@@ -6,49 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
-
+use super::account::scaled;
 use super::{Count, Limits, Meter, Scope};
-use crate::{ClusterState, JobDefinition, Release, RepoId, Timestamp};
-
-/// Binary digits after the point in averages. They are integers, because every node must compute the same bits.
-const FRACTION: u32 = 24;
-/// What is left of an average after a millisecond, with 48 binary digits after the point. The half-life is
-/// four hours, which is long compared with most jobs.
-const DECAY: u128 = (1 << 48) - 13_548_860;
-
-/// The history of a share.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Account {
-    /// The decaying average of [`Count::size`] at the time `at`.
-    average: u64,
-    at: Timestamp,
-    /// When a job of this share last went ahead of all shares.
-    pub out_of_turn_at: Timestamp,
-}
-
-/// What a job takes of its share, in thousandths of a CPU. Small jobs count as one CPU, because they take a slot.
-pub(crate) fn size_of_job(job: &JobDefinition) -> u64 {
-    job.resources.cpu_millis.max(1000).into()
-}
-
-fn scaled(size: u64) -> u64 {
-    size.saturating_mul(1 << FRACTION)
-}
-
-impl Account {
-    /// The average at a later time, if the share has had this size since.
-    fn average_at(&self, now: Timestamp, size: u64) -> u64 {
-        let (mut left, mut factor, mut millis) = (1_u128 << 48, DECAY, now.millis_since(self.at));
-        while millis > 0 {
-            if millis & 1 == 1 {
-                left = (left * factor) >> 48;
-            }
-            (factor, millis) = ((factor * factor) >> 48, millis >> 1);
-        }
-        ((u128::from(self.average) * left + u128::from(scaled(size)) * ((1 << 48) - left)) >> 48) as u64
-    }
-}
+use crate::{Account, ClusterState, Release, RepoId, Timestamp};
 
 /// What a share uses.
 #[derive(Debug, Clone, Copy)]
@@ -131,20 +91,5 @@ impl ClusterState {
         );
         scopes.extend((policy.ad_hoc != super::Allowance::default()).then_some(Scope::Repo(None)));
         scopes.into_iter().map(|scope| self.standing(scope, now)).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_average_moves_halfway_in_four_hours() {
-        let account = Account { average: scaled(8000), ..Account::default() };
-        let after = |hours: u64, size| {
-            (account.average_at(Timestamp(hours * 3_600_000), size) + scaled(1) / 2) >> FRACTION
-        };
-        assert_eq!([after(0, 0), after(4, 0), after(8, 0), after(4, 10_000)], [8000, 4000, 2000, 9000]);
-        assert_eq!(after(1_000_000, 5), 5);
     }
 }

@@ -130,7 +130,7 @@ fn corrections_start_what_is_missing_and_cancel_what_is_not_wanted() {
         holds(Holding { fence: Fence(1), ..holding }).corrections(&cluster.state),
         [Correction::Start(attempt, holding.fence), Correction::Cancel(attempt, Fence(1))]
     );
-    cluster.done(Command::CancelRun { run: RunId(1), force: false });
+    cluster.done(domain::CancelRun { run: RunId(1), force: false });
     for heartbeat in [holds(holding), heartbeat(0)] {
         assert_eq!(heartbeat.corrections(&cluster.state), [Correction::Cancel(attempt, holding.fence)]);
     }

@@ -84,7 +84,7 @@ impl Log {
         let delivery = DeliveryId(self.index.into());
         jobs.iter_mut().enumerate().for_each(|(index, job)| job.key = format!("j{index}"));
         self.must_apply(accept_for(repo, delivery));
-        self.must_apply(Command::AssignExpansion { delivery, node });
+        self.must_apply(Command::from(domain::AssignExpansion { delivery, node }));
         self.must_apply(expanded((delivery, Fence(self.index)), vec![run(delivery.0, jobs)], None, None));
         Some(RunId(delivery.0))
     }
@@ -118,7 +118,7 @@ impl Log {
             }
         }
         if !plan.placements.is_empty() {
-            if !self.apply(Command::Place { placements: plan.placements }) {
+            if !self.apply(domain::Place { placements: plan.placements }) {
                 self.seen.note(Fact::PlacementRefused);
                 known = 0;
             }

@@ -140,6 +140,6 @@ impl Steady {
         let report = AttemptReport { attempt: job.attempt_id(id), fence: job.fence, node: job.node, what };
         self.log.must_apply(Command::Report(report));
         // This ignores a run that has not finished.
-        self.log.must_apply(Command::ForgetRuns { runs: vec![id.run] });
+        self.log.must_apply(Command::from(domain::ForgetRuns { runs: vec![id.run] }));
     }
 }

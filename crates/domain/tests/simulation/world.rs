@@ -59,7 +59,11 @@ impl World {
             arrived: Vec::new(),
             seen: Seen::default(),
         };
-        let init = Command::InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [1; 32] };
+        let init = Command::from(domain::InitCluster {
+            cluster: ClusterId(1),
+            token: TokenId(1),
+            token_hash: [1; 32],
+        });
         let repo = put_repo(REPO, "https://example.com/o/r", None);
         for command in [init, repo] {
             world.apply(command).expect("the world begins well");
@@ -152,12 +156,12 @@ impl World {
                 Ok(())
             }
             Kind::Cancel => match self.any_run(one.a) {
-                Some(run) => self.apply(Command::CancelRun { run, force: one.b.is_multiple_of(3) }).map(drop),
+                Some(run) => self.apply(domain::CancelRun { run, force: one.b.is_multiple_of(3) }).map(drop),
                 None => Ok(()),
             },
             Kind::Pause => self.pause(one),
             Kind::Resume => match self.any_run(one.a) {
-                Some(run) => self.apply(Command::ResumeRun { run }).map(drop),
+                Some(run) => self.apply(domain::ResumeRun { run }).map(drop),
                 None => Ok(()),
             },
             Kind::Rerun => self.rerun(one),
@@ -218,7 +222,7 @@ impl World {
         let Some(boot) = self.boots.get(&node).copied() else { return Ok(()) };
         self.live.remove(&node);
         let before = self.state.held_jobs(node).count() as u64;
-        self.apply(Command::LoseNode { node, boot })?;
+        self.apply(domain::LoseNode { node, boot })?;
         self.seen.requeued += before;
         Ok(())
     }
@@ -232,7 +236,7 @@ impl World {
     fn submit(&mut self, one: Move) -> Result<Reply, String> {
         let run = self.new_run(one, 1);
         let key = format!("key{}", one.a % 1_000_000);
-        self.apply(Command::SubmitRun {
+        self.apply(domain::SubmitRun {
             key,
             digest: [one.a as u8; 32],
             sender: "someone".to_owned(),
@@ -262,7 +266,7 @@ impl World {
         match pick(&pending, one.a) {
             Some(delivery) => {
                 let node = NodeId(1 + one.b % NODES);
-                self.apply(Command::AssignExpansion { delivery: *delivery, node }).map(drop)
+                self.apply(domain::AssignExpansion { delivery: *delivery, node }).map(drop)
             }
             None => Ok(()),
         }
@@ -282,7 +286,7 @@ impl World {
         if matches!(one.kind, Kind::Defer) {
             let not_before = Timestamp(self.clock + 100);
             let reason = "the git server is down".to_owned();
-            return self.apply(Command::DeferDelivery { delivery, fence, reason, not_before }).map(drop);
+            return self.apply(domain::DeferDelivery { delivery, fence, reason, not_before }).map(drop);
         }
         let mut run = self.new_run(one, 6);
         groups::enrich(&mut run, one);
@@ -303,7 +307,7 @@ impl World {
 
     fn place(&mut self, placements: Vec<Placement>) -> Result<(u32, Vec<(JobId, Refusal)>), String> {
         let fence = Fence(self.index + 1);
-        match self.apply(Command::Place { placements: placements.clone() })? {
+        match self.apply(domain::Place { placements: placements.clone() })? {
             Reply::Placed { placed, refused } => {
                 for p in placements.iter().filter(|p| refused.iter().all(|(job, _)| *job != p.job)) {
                     self.running.insert(AttemptId { job: p.job, number: p.number }, (p.node, fence));
@@ -394,7 +398,7 @@ impl World {
     fn unplace(&mut self, one: Move) -> Result<(), String> {
         let running: Vec<_> = self.running.iter().map(|(id, at)| (*id, *at)).collect();
         let Some((attempt, (_, fence))) = pick(&running, one.a).copied() else { return Ok(()) };
-        self.apply(Command::Unplace { attempt, fence, reason: "not acknowledged".to_owned() }).map(drop)
+        self.apply(domain::Unplace { attempt, fence, reason: "not acknowledged".to_owned() }).map(drop)
     }
 
     fn any_run(&self, choice: u64) -> Option<RunId> {
@@ -404,7 +408,7 @@ impl World {
 
     fn pause(&mut self, one: Move) -> Result<(), String> {
         let Some(run) = self.any_run(one.a) else { return Ok(()) };
-        let reply = self.apply(Command::PauseRun { run, sender: "p".to_owned() })?;
+        let reply = self.apply(domain::PauseRun { run, sender: "p".to_owned() })?;
         self.seen.paused += u64::from(reply == Reply::Done);
         Ok(())
     }
@@ -412,7 +416,7 @@ impl World {
     fn forget(&mut self, one: Move) -> Result<(), String> {
         let Some(run) = self.any_run(one.a) else { return Ok(()) };
         let finished = self.state.runs.get(&run).is_some_and(|run| run.outcome.is_some());
-        self.apply(Command::ForgetRuns { runs: vec![run] })?;
+        self.apply(domain::ForgetRuns { runs: vec![run] })?;
         self.seen.forgotten += u64::from(finished);
         let gone = !self.state.runs.iter().any(|(id, _)| *id == run);
         if gone == finished { Ok(()) } else { Err(format!("run {run}: finished {finished}, gone {gone}")) }
@@ -423,14 +427,14 @@ impl World {
         self.remove_guests()?;
         for node in 1..=NODES {
             self.register(NodeId(node))?;
-            self.apply(Command::SetDrain { node: NodeId(node), drain: false, until: None, life: None })?;
+            self.apply(domain::SetDrain { node: NodeId(node), drain: false, until: None, life: None })?;
         }
         while let Some(report) = self.network.pop() {
             self.report(report)?;
         }
         let paused: Vec<_> = self.state.paused_runs.iter().map(|(run, _)| *run).collect();
         for run in paused {
-            self.apply(Command::ResumeRun { run })?;
+            self.apply(domain::ResumeRun { run })?;
         }
         // Each round places or finishes something. If this many rounds are not enough, something is stuck.
         for _ in 0..2000 {
@@ -446,7 +450,7 @@ impl World {
     fn heal_round(&mut self) -> Result<(), String> {
         let deliveries: Vec<_> = self.state.pending_deliveries.iter().map(|(id, ())| *id).collect();
         for delivery in deliveries {
-            self.apply(Command::AssignExpansion { delivery, node: NodeId(1) })?;
+            self.apply(domain::AssignExpansion { delivery, node: NodeId(1) })?;
             self.expand(Move { kind: Kind::Expand, a: 0, b: 0 })?;
         }
         self.decide_all(Move { kind: Kind::Decide, a: 0, b: self.index })?;

@@ -107,7 +107,7 @@ impl Cluster {
 
     /// Gives a delivery to the node. Returns what [`expanded`] needs.
     pub fn assign(&mut self, delivery: DeliveryId) -> (DeliveryId, Fence) {
-        self.done(Command::AssignExpansion { delivery, node: NODE });
+        self.done(domain::AssignExpansion { delivery, node: NODE });
         (delivery, Fence(self.index))
     }
 
@@ -130,7 +130,7 @@ impl Cluster {
     pub fn try_place(&mut self, job: JobId) -> bool {
         let number = self.state.jobs.get(&job).map_or(0, |job| job.attempts) + 1;
         let placements = vec![Placement { job, number, node: NODE }];
-        self.apply(Command::Place { placements }) == Reply::Placed { placed: 1, refused: Vec::new() }
+        self.apply(domain::Place { placements }) == Reply::Placed { placed: 1, refused: Vec::new() }
     }
 
     pub fn place(&mut self, job: JobId) {
@@ -196,7 +196,7 @@ pub fn node_facts(node: u64, version: &str) -> NodeFacts {
 }
 
 pub fn put_repo(id: RepoId, clone_url: &str, over: Option<Fence>) -> Command {
-    Command::PutRepo {
+    Command::from(domain::PutRepo {
         id,
         name: "o/r".parse().expect("a good name"),
         clone_url: clone_url.to_owned(),
@@ -211,12 +211,12 @@ pub fn put_repo(id: RepoId, clone_url: &str, over: Option<Fence>) -> Command {
         checks: Default::default(),
         trust: Default::default(),
         renamed: false.into(),
-    }
+    })
 }
 
 pub fn put_named_repo(id: RepoId, wanted: &str) -> Command {
     let mut command = put_repo(id, "https://example.com/repo", None);
-    if let Command::PutRepo { name, .. } = &mut command {
+    if let Command::PutRepo(domain::PutRepo { name, .. }) = &mut command {
         *name = wanted.parse().expect("a good name");
     }
     command
@@ -226,31 +226,38 @@ pub fn put_named_repo(id: RepoId, wanted: &str) -> Command {
 pub fn accept_for(repo: RepoId, id: DeliveryId) -> Command {
     let (event, mut digest) = (Event::of(EventKind::Push), [0; 32]);
     digest[..16].copy_from_slice(&id.0.to_be_bytes());
-    Command::AcceptDelivery { id, repo, key: id.to_string(), digest, event, only_path: String::new() }
+    Command::from(domain::AcceptDelivery {
+        id,
+        repo,
+        key: id.to_string(),
+        digest,
+        event,
+        only_path: String::new(),
+    })
 }
 
 pub fn put_environment(name: &str, approval: bool, prevent_self_review: Option<bool>) -> Command {
     let (name, prevent_self_review) = (name.to_owned(), prevent_self_review.into());
-    Command::PutEnvironment {
+    Command::from(domain::PutEnvironment {
         repo: REPO,
         name,
         approval,
         prevent_self_review,
         refs: None.into(),
         wait_seconds: None.into(),
-    }
+    })
 }
 
 /// Creates an API token that may submit runs.
 pub fn create_token(id: u128, name: &str) -> Command {
     let (name, hash) = (name.to_owned(), [id as u8; 32]);
-    Command::CreateToken { id: TokenId(id), name, hash, right: Right::Submit, expires_at: None }
+    Command::from(domain::CreateToken { id: TokenId(id), name, hash, right: Right::Submit, expires_at: None })
 }
 
 /// Accepts a delivery with this key and body.
 pub fn accept(id: u128, key: &str, body: u8, event: Event) -> Command {
     let (id, key, only_path) = (DeliveryId(id), key.to_owned(), String::new());
-    Command::AcceptDelivery { id, repo: REPO, key, digest: [body; 32], event, only_path }
+    Command::from(domain::AcceptDelivery { id, repo: REPO, key, digest: [body; 32], event, only_path })
 }
 
 /// Reports the runs of a delivery that was given to a node.
@@ -260,7 +267,7 @@ pub fn expanded(
     triggers: Option<Triggers>,
     numbers_from: Option<u64>,
 ) -> Command {
-    Command::ExpandDelivery {
+    Command::from(domain::ExpandDelivery {
         delivery,
         fence,
         commit: "c".to_owned(),
@@ -272,13 +279,13 @@ pub fn expanded(
         numbers_from,
         merge: None.into(),
         verified: None.into(),
-    }
+    })
 }
 
 /// Submits an ad hoc run.
 pub fn submit(run: NewRun) -> Command {
     let (key, sender) = (String::new(), "t".to_owned());
-    Command::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 100 }
+    Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 100 })
 }
 
 pub fn rerun(id: u128, of: u128, scope: RerunScope) -> RerunJobs {

@@ -65,7 +65,7 @@ impl World {
     /// The jobs of the removed repository stay, and a new one takes its name.
     fn replace_repo(&mut self) {
         let at = self.draw.within(0..=REPOS.len() as u64 - 1) as usize;
-        self.log.try_apply(Command::RemoveRepo { id: self.repos[at] }, Fact::RepoRemoved);
+        self.log.try_apply(Command::from(domain::RemoveRepo { id: self.repos[at] }), Fact::RepoRemoved);
         self.repos[at] = RepoId(self.log.index.into());
         self.log.must_apply(put_named_repo(self.repos[at], REPOS[at]));
     }
@@ -77,11 +77,11 @@ impl World {
         }
         let run = self.draw.pick(&runs);
         if self.draw.one_in(2) {
-            self.log.try_apply(Command::CancelRun { run, force: false }, Fact::Cancel);
+            self.log.try_apply(Command::from(domain::CancelRun { run, force: false }), Fact::Cancel);
         } else if self.log.state.paused_runs.contains(&run) {
-            self.log.must_apply(Command::ResumeRun { run });
+            self.log.must_apply(Command::from(domain::ResumeRun { run }));
         } else {
-            self.log.try_apply(Command::PauseRun { run, sender: String::new() }, Fact::Pause);
+            self.log.try_apply(Command::from(domain::PauseRun { run, sender: String::new() }), Fact::Pause);
         }
     }
 
@@ -108,11 +108,14 @@ impl World {
             }),
             5 => {
                 let drain = self.log.state.nodes.get(&node).is_some_and(|node| !node.drain);
-                self.log.try_apply(Command::SetDrain { node, drain, until: None, life: None }, Fact::Drain);
+                self.log.try_apply(
+                    Command::from(domain::SetDrain { node, drain, until: None, life: None }),
+                    Fact::Drain,
+                );
             }
             6 if self.runners.len() > 1 => {
                 let name = self.runners[&node].facts.name.clone();
-                if self.log.try_apply(Command::RemoveMember { node, name }, Fact::Removal) {
+                if self.log.try_apply(Command::from(domain::RemoveMember { node, name }), Fact::Removal) {
                     self.runners.remove(&node);
                 }
             }
@@ -137,6 +140,6 @@ impl World {
             used_at: now,
             trust: None.into(),
         };
-        self.log.try_apply(Command::PutCache { repo, entry, most_bytes: 2 }, Fact::CacheSaved);
+        self.log.try_apply(Command::from(domain::PutCache { repo, entry, most_bytes: 2 }), Fact::CacheSaved);
     }
 }

@@ -112,7 +112,10 @@ impl World {
         }
         let heartbeats = self.leader.leases.heartbeats();
         for (node, attempt, fence) in self.leader.unheld.look(now, ACKNOWLEDGE, &state, &heartbeats) {
-            self.log.try_apply(Command::Unplace { attempt, fence, reason: String::new() }, Fact::TakenBack);
+            self.log.try_apply(
+                Command::from(domain::Unplace { attempt, fence, reason: String::new() }),
+                Fact::TakenBack,
+            );
             self.leader.leases.rest(node, now);
         }
         for end in self.leader.leases.stranded(&state, now) {
@@ -125,18 +128,18 @@ impl World {
             }
         }
         for (job, _) in state.backoffs.iter() {
-            self.log.try_apply(Command::EndBackoff { job: *job }, Fact::BackoffEnded);
+            self.log.try_apply(Command::from(domain::EndBackoff { job: *job }), Fact::BackoffEnded);
         }
         let runs: Vec<_> =
             state.runs.iter().filter(|(_, run)| run.outcome.is_some()).map(|(id, _)| *id).collect();
         if !runs.is_empty() {
-            self.log.must_apply(Command::ForgetRuns { runs });
+            self.log.must_apply(Command::from(domain::ForgetRuns { runs }));
         }
         self.wake_scheduler();
     }
 
     pub(super) fn lose(&mut self, node: NodeId, boot: BootId) {
-        if self.log.try_apply(Command::LoseNode { node, boot }, Fact::NodeLost) {
+        if self.log.try_apply(Command::from(domain::LoseNode { node, boot }), Fact::NodeLost) {
             assert!(self.runners[&node].deadline <= self.now, "{node} was given up while it had a lease");
             self.leader.leases.forget(node, boot);
         }

@@ -161,10 +161,15 @@ impl World {
         let state = self.log.state.clone();
         self.log.must_apply(PutPolicy { policy: Default::default() }.into());
         for (run, _) in state.paused_runs.iter() {
-            self.log.must_apply(Command::ResumeRun { run: *run });
+            self.log.must_apply(Command::from(domain::ResumeRun { run: *run }));
         }
         for (node, _) in state.nodes.iter().filter(|(_, node)| node.drain) {
-            self.log.must_apply(Command::SetDrain { node: *node, drain: false, until: None, life: None });
+            self.log.must_apply(Command::from(domain::SetDrain {
+                node: *node,
+                drain: false,
+                until: None,
+                life: None,
+            }));
         }
     }
 
@@ -178,7 +183,8 @@ impl World {
         if !queued().any(|(_, job)| state.nodes.iter().any(|(node, _)| suits(state, *node, job))) {
             let mut runs: Vec<_> = queued().map(|(id, _)| id.run).collect();
             runs.dedup();
-            runs.into_iter().for_each(|run| self.log.must_apply(Command::CancelRun { run, force: false }));
+            runs.into_iter()
+                .for_each(|run| self.log.must_apply(Command::from(domain::CancelRun { run, force: false })));
         }
     }
 

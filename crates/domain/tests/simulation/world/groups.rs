@@ -54,7 +54,7 @@ impl World {
             _ => Verdict::Become { jobs: vec![new_job(one, 0)], specs },
         };
         let before = self.state.runs.get(&job.run).map_or(0, |run| run.jobs);
-        match self.apply(Command::DecideJob { job, verdict: verdict.clone() })? {
+        match self.apply(domain::DecideJob { job, verdict: verdict.clone() })? {
             Reply::Done => {}
             other => return Err(format!("a verdict was answered {other:?}")),
         }
@@ -62,7 +62,7 @@ impl World {
         self.seen.decided += 1;
         self.seen.became += u64::from(after > before);
         // A second verdict must change nothing. It can come after a change of leader, for example.
-        match self.apply(Command::DecideJob { job, verdict })? {
+        match self.apply(domain::DecideJob { job, verdict })? {
             Reply::Refused(_) => Ok(()),
             other => Err(format!("a second verdict was answered {other:?}")),
         }
@@ -72,7 +72,7 @@ impl World {
         let waiting: Vec<_> = self.state.unapproved.iter().map(|(run, ())| *run).collect();
         let Some(run) = pick(&waiting, one.a).copied() else { return Ok(()) };
         self.seen.approved += 1;
-        self.apply(Command::ApproveRun { run, sender: "someone".to_owned() }).map(drop)
+        self.apply(domain::ApproveRun { run, sender: "someone".to_owned() }).map(drop)
     }
 
     /// Decides and approves everything that waits for it.

@@ -11,12 +11,12 @@ impl World {
         let id = self.mint();
         let token_hash = [(one.a % 251) as u8; 32];
         let expires_at = Timestamp(self.state.now.0 + 60_000);
-        let made = Command::CreateJoinToken {
+        let made = Command::from(domain::CreateJoinToken {
             id: TokenId(id),
             name: "guest".to_owned(),
             hash: token_hash,
             expires_at,
-        };
+        });
         if self.apply(made)? != Reply::Done {
             return Ok(());
         }
@@ -26,7 +26,13 @@ impl World {
         let taken = self.state.nodes.iter().any(|(_, node)| node.name.as_str() == name);
         let join = |node, request| -> Result<Command, String> {
             let name = name.parse().map_err(|e| format!("{e}"))?;
-            Ok(Command::Join { token_hash, node, name, cluster_addr: "h:1".to_owned(), request })
+            Ok(Command::from(domain::Join {
+                token_hash,
+                node,
+                name,
+                cluster_addr: "h:1".to_owned(),
+                request,
+            }))
         };
         let reply = self.apply(join(node, [1; 32])?)?;
         let known = self.state.admitted.contains(&node);
@@ -58,14 +64,14 @@ impl World {
         let Some((node, name)) = pick(&guests, one.a).cloned() else { return Ok(()) };
         let lost = self.state.nodes.get(&node).is_some_and(|node| node.lost);
         if !lost && self.state.held_jobs(node).next().is_some() {
-            let early = self.apply(Command::RemoveMember { node, name: name.clone() })?;
+            let early = self.apply(domain::RemoveMember { node, name: name.clone() })?;
             if !matches!(early, Reply::Refused(Refusal::WrongState { .. })) {
                 return Err(format!("the removal of a node that has jobs was answered {early:?}"));
             }
             self.lose(node)?;
         }
         self.live.remove(&node);
-        let reply = self.apply(Command::RemoveMember { node, name: name.clone() })?;
+        let reply = self.apply(domain::RemoveMember { node, name: name.clone() })?;
         if reply != Reply::Done {
             return Err(format!("the removal of a node without jobs was answered {reply:?}"));
         }
@@ -74,7 +80,7 @@ impl World {
         if !matches!(back, Reply::Refused(Refusal::WrongState { .. })) {
             return Err(format!("a removed node that registers was answered {back:?}"));
         }
-        self.apply(Command::RemoveMember { node, name }).map(drop)
+        self.apply(domain::RemoveMember { node, name }).map(drop)
     }
 
     /// Removes all guests.

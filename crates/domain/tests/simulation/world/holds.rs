@@ -16,7 +16,7 @@ impl World {
         let open: Vec<_> = self.state.backoffs.iter().map(|(id, until)| (*id, *until)).collect();
         let Some((job, until)) = pick(&open, one.a).copied() else { return Ok(()) };
         let early = self.state.now.max(Timestamp(self.clock)) < until;
-        match self.apply(Command::EndBackoff { job })? {
+        match self.apply(domain::EndBackoff { job })? {
             Reply::Refused(_) if early => Ok(()),
             Reply::Done if !early => {
                 self.seen.tried_again += 1;
@@ -31,7 +31,7 @@ impl World {
             self.state.reviews.iter().filter(|(_, review)| review.is_open()).map(|(id, _)| *id).collect();
         let Some(job) = pick(&open, one.a).copied() else { return Ok(()) };
         let approve = one.b & 1 == 0;
-        let reply = self.apply(Command::ReviewJob { job, approve, sender: "someone".to_owned() })?;
+        let reply = self.apply(domain::ReviewJob { job, approve, sender: "someone".to_owned() })?;
         self.seen.reviewed += u64::from(reply == Reply::Done);
         Ok(())
     }
@@ -40,15 +40,15 @@ impl World {
     pub(super) fn change_environment(&mut self, one: Move) -> Result<(), String> {
         let (name, approval) = (format!("env{}", one.a % 2), one.b & 12 != 0);
         let command = match one.b & 3 {
-            0 => Command::RemoveEnvironment { repo: REPO, name },
-            _ => Command::PutEnvironment {
+            0 => Command::from(domain::RemoveEnvironment { repo: REPO, name }),
+            _ => Command::from(domain::PutEnvironment {
                 repo: REPO,
                 name,
                 approval,
                 prevent_self_review: None.into(),
                 refs: None.into(),
                 wait_seconds: None.into(),
-            },
+            }),
         };
         self.apply(command).map(drop)
     }
@@ -56,13 +56,13 @@ impl World {
     /// Ends all waits for retries and reviews.
     pub(super) fn hold_nothing(&mut self) -> Result<(), String> {
         for name in ["env0", "env1"] {
-            self.apply(Command::RemoveEnvironment { repo: REPO, name: name.to_owned() })?;
+            self.apply(domain::RemoveEnvironment { repo: REPO, name: name.to_owned() })?;
         }
         if let Some(last) = self.state.backoffs.iter().map(|(_, until)| *until).max() {
             self.clock = self.clock.max(last.0);
         }
         for id in self.state.backoffs.iter().map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.apply(Command::EndBackoff { job: id })?;
+            self.apply(domain::EndBackoff { job: id })?;
         }
         Ok(())
     }

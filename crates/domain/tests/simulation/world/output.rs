@@ -1,8 +1,8 @@
 //! Logs, artifacts and caches, with so few blobs and names that they collide.
 
 use domain::{
-    AddCopies, Artifact, Blob, CacheEntry, DeleteArtifact, DropCopies, FinishAttempt, FreeSlot, Pack, Place,
-    PutArtifact, RaiseRelease, Release, SealLogs, SealedLog,
+    AddCopies, Artifact, Blob, CacheEntry, CopyLocation, DeleteArtifact, DropCopies, FinishAttempt, FreeSlot,
+    Pack, PutArtifact, RaiseRelease, Release, SealLogs, SealedLog,
 };
 
 use super::{
@@ -21,7 +21,7 @@ impl World {
         let [blob @ Blob { digest, size }, data] = [a, b].map(|n| Blob { digest: [n % 4; 32], size: 10 });
         let (other, name) = (NodeId(1 + u64::from(other) % NODES), (name % 3).to_string());
         let (log, copies) =
-            (Some(SealedLog { blob, frame_bytes: a.into() }), vec![(digest, Place::Node(other))]);
+            (Some(SealedLog { blob, frame_bytes: a.into() }), vec![(digest, CopyLocation::Node(other))]);
         let command = match kind % 9 {
             0 | 1 => Command::from(PutArtifact {
                 attempt,
@@ -52,7 +52,7 @@ impl World {
                     used_at,
                     trust: None.into(),
                 };
-                Command::PutCache { repo: REPO, entry, most_bytes: 20 }
+                Command::from(domain::PutCache { repo: REPO, entry, most_bytes: 20 })
             }
             _ => {
                 let mut what = Progress::finished(Outcome::Succeeded, "");

@@ -11,8 +11,7 @@ impl World {
             return self.rerun_part(of, one.b / 2);
         }
         let id = RunId(self.mint());
-        let reply =
-            self.apply(Command::Rerun { id, of, sender: "someone".to_owned(), key: String::new() })?;
+        let reply = self.apply(domain::Rerun { id, of, sender: "someone".to_owned(), key: String::new() })?;
         self.seen.reruns += u64::from(matches!(reply, Reply::Run { .. }));
         Ok(())
     }
