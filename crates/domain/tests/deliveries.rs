@@ -1,6 +1,6 @@
 //! How deliveries are accepted, expanded, numbered and forgotten.
 
-use domain::{Command, DeliveryId, Event, EventKind, NewRun, Refusal, Reply, RepoId, RunId, limits};
+use domain::{DeliveryId, Event, EventKind, NewRun, Refusal, Reply, RepoId, RunId, limits};
 
 use crate::support::{Cluster, NODE, REPO, accept, expanded, push_to_main, put_repo};
 

@@ -1,6 +1,6 @@
 //! Nodes announce which keys for secrets they have.
 
-use domain::{AnnounceKeys, Command, KeyId, NodeId, Refusal, Reply, limits};
+use domain::{AnnounceKeys, KeyId, NodeId, Refusal, Reply, limits};
 
 use crate::support::{Cluster, node_facts};
 

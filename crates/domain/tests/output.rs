@@ -1,9 +1,8 @@
 //! Artifacts, logs and their copies in the state.
 
 use domain::{
-    AddCopies, AttemptId, Blob, BootId, Command, CopyLocation, DropCopies, ExpireArtifacts, FreeSlot, JobId,
-    NewJob, NodeFacts, NodeId, Outcome, Pack, PutArtifact, Replicas, RerunScope, Retry, RunId, SealLogs,
-    SealedLog,
+    AddCopies, AttemptId, Blob, BootId, CopyLocation, DropCopies, ExpireArtifacts, FreeSlot, JobId, NewJob,
+    NodeFacts, NodeId, Outcome, Pack, PutArtifact, Replicas, RerunScope, Retry, RunId, SealLogs, SealedLog,
 };
 
 use crate::support;

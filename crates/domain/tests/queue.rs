@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use domain::{
-    Allowance, AnnounceContents, AnnounceTraits, BootId, CacheEntry, Capacity, Command, Contents, DeliveryId,
+    Allowance, AnnounceContents, AnnounceTraits, BootId, CacheEntry, Capacity, Contents, DeliveryId,
     FreeSlot, JobState, Labels, Limits, NewJob, NodeFacts, NodeId, NodeTraits, Outcome, Planner, Policy,
     PutPolicy, Reason, Release, Reply, RepoGroup, RepoId, Requirements, Reserve, Resources, Retry, RunId,
     Scope, Strategy, Timestamp, Waits,

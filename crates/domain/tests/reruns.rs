@@ -3,7 +3,7 @@
 use domain::JobState::{Deciding, Finished, Held, Open, Queued, Waiting};
 use domain::Outcome::{Cancelled, Failed, Succeeded, TimedOut};
 use domain::{
-    Command, Concurrency, Condition, Event, Hold, JobForm, JobId, JobState, NewJob, NewRun, Reply, RerunJobs,
+    Concurrency, Condition, Event, Hold, JobForm, JobId, JobState, NewJob, NewRun, Reply, RerunJobs,
     RerunScope, RunId, Verdict,
 };
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::settings::{COMMITS_ONLY, RETENTION_HOURS, Value};
-use domain::{AdoptSettings, AnnounceSettings, Command, NodeId};
+use domain::{AdoptSettings, AnnounceSettings, NodeId};
 
 use crate::support::{Cluster, node_facts};
 

@@ -38,6 +38,41 @@ pub struct PutRepo {
     pub over: Option<Fence>,
 }
 
+impl PutRepo {
+    /// Registers a repository with the default of every setting.
+    #[must_use]
+    pub fn new(id: RepoId, name: RepoName, clone_url: String, webhook_secret: Sealed) -> Self {
+        let (
+            labels,
+            access,
+            approve_forks,
+            docker,
+            shares_actions,
+            public_badges,
+            checks,
+            trust,
+            renamed,
+            over,
+        ) = Default::default();
+        Self {
+            id,
+            name,
+            clone_url,
+            webhook_secret,
+            labels,
+            access,
+            approve_forks,
+            docker,
+            shares_actions,
+            public_badges,
+            checks,
+            trust,
+            renamed,
+            over,
+        }
+    }
+}
+
 impl ApplyCommand for PutRepo {
     const ADDS_WORK: bool = true;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{
-    Absence, AttemptId, BootId, Command, Correction, Effect, Fence, Heartbeat, Holding, LeaseTable, NewJob,
-    NodeFacts, NodeId, NotRenewed, Outcome, RunId, Unheld,
+    Absence, AttemptId, BootId, Correction, Effect, Fence, Heartbeat, Holding, LeaseTable, NewJob, NodeFacts,
+    NodeId, NotRenewed, Outcome, RunId, Unheld,
 };
 
 use crate::support::{Cluster, NODE, job, node_facts, run, submit};

@@ -46,7 +46,8 @@ impl Log {
     }
 
     /// Returns false if any part of the command was refused.
-    pub fn apply(&mut self, command: Command) -> bool {
+    pub fn apply(&mut self, command: impl Into<Command>) -> bool {
+        let command: Command = command.into();
         let entry = Entry::new(self.now(), command);
         self.index += 1;
         let Some(oracle) = &mut self.oracle else {

@@ -79,7 +79,8 @@ impl World {
     }
 
     /// Applies a command to both replicas, and checks every invariant.
-    fn apply(&mut self, command: Command) -> Result<Reply, String> {
+    fn apply(&mut self, command: impl Into<Command>) -> Result<Reply, String> {
+        let command: Command = command.into();
         self.index += 1;
         let entry = Entry::new(Timestamp(self.clock), command);
         let before = self.state.clone();

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use domain::invariants::{check_state, check_step};
 use domain::{
-    Access, AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, DeliveryId, Entry, Event,
-    EventKind, Fence, JobId, JobState, Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome, Placement, Plan,
-    Planner, Progress, Reason, Release, Reply, RepoId, RerunJobs, RerunScope, Resources, Right, RunId,
-    Sealed, SpecBytes, Timestamp, TokenId, Triggers, Waits,
+    AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, DeliveryId, Entry, Event, EventKind,
+    Fence, JobId, JobState, Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome, Placement, Plan, Planner,
+    Progress, Reason, Release, Reply, RepoId, RerunJobs, RerunScope, Resources, Right, RunId, Sealed,
+    SpecBytes, Timestamp, TokenId, Triggers, Waits,
 };
 
 pub const NODE: NodeId = NodeId(1);
@@ -197,20 +197,14 @@ pub fn node_facts(node: u64, version: &str) -> NodeFacts {
 
 pub fn put_repo(id: RepoId, clone_url: &str, over: Option<Fence>) -> Command {
     Command::from(domain::PutRepo {
-        id,
-        name: "o/r".parse().expect("a good name"),
-        clone_url: clone_url.to_owned(),
-        webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-        labels: Labels::default(),
-        access: Access::default(),
         approve_forks: true,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
         over,
-        checks: Default::default(),
-        trust: Default::default(),
-        renamed: false.into(),
+        ..domain::PutRepo::new(
+            id,
+            "o/r".parse().expect("a good name"),
+            clone_url.to_owned(),
+            Sealed(Arc::from(&b"a sealed secret"[..])),
+        )
     })
 }
 

@@ -1,8 +1,7 @@
 //! Nodes that drain: for good, until a deadline, or because their process stops.
 
 use super::{
-    AttemptReport, ClusterState, Command, Move, NODES, NodeId, Outcome, Progress, Refusal, Reply, Timestamp,
-    World,
+    AttemptReport, ClusterState, Move, NODES, NodeId, Outcome, Progress, Refusal, Reply, Timestamp, World,
 };
 
 impl World {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use domain::{Concurrency, JobForm, NewJob, NewRun, SpecBytes, Verdict};
 
-use super::{Command, Move, Reply, World, new_job, pick};
+use super::{Move, Reply, World, new_job, pick};
 
 /// Sometimes a concurrency group. There are only two, so that runs and jobs meet in them.
 fn concurrency(bits: u64) -> Option<Concurrency> {

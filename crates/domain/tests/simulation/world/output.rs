@@ -11,7 +11,7 @@ use super::{
 
 impl World {
     pub(super) fn upgrade(&mut self) -> Result<(), String> {
-        self.apply(RaiseRelease { to: Release::SECOND }.into()).map(drop)
+        self.apply(RaiseRelease { to: Release::SECOND }).map(drop)
     }
 
     pub(super) fn output(&mut self, one: Move) -> Result<(), String> {

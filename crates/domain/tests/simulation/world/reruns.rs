@@ -2,7 +2,7 @@
 
 use domain::{JobForm, Release, RerunJobs, RerunScope, RunId};
 
-use super::{Command, Move, Reply, World};
+use super::{Move, Reply, World};
 
 impl World {
     pub(super) fn rerun(&mut self, one: Move) -> Result<(), String> {
@@ -30,7 +30,7 @@ impl World {
         let scope = if bits.is_multiple_of(2) { RerunScope::Failed } else { RerunScope::Job(index) };
         let (id, announced) = (RunId(self.mint()), self.state.jobs_to_rerun(of, scope));
         let rerun = RerunJobs { id, of, scope, sender: "someone".to_owned(), key: String::new() };
-        let again = match (self.apply(rerun.into())?, announced) {
+        let again = match (self.apply(rerun)?, announced) {
             (Reply::Run { .. }, Ok(again)) => again,
             (Reply::Refused(refusal), Err(announced)) if refusal == announced => return Ok(()),
             other => return Err(format!("a partial rerun differs from its announcement: {other:?}")),
