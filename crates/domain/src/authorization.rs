@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// The first release whose nodes name the person for whom they forward a command.
-const NAMES_PERSONS: Release = Release::SECOND;
+const FORWARDS_TOKENS_SINCE: Release = Release::SECOND;
 
 /// Who sends a command to the leader. Created by [`ClusterState::asker`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl ClusterState {
     /// that a member forwards without a name is accepted, because nodes of release 0.1 send it that way.
     #[must_use]
     pub fn names_persons(&self) -> bool {
-        self.release >= NAMES_PERSONS
+        self.release >= FORWARDS_TOKENS_SINCE
     }
 
     /// Checks whether this asker may propose this command. Returns the token that allows it, if one is
@@ -73,7 +73,7 @@ impl ClusterState {
         let member = asker.member.ok_or(Denial::NoMember)?;
         match authority {
             Authority::Node(node) if node != member => Err(Denial::OfAnother(node)),
-            Authority::Expander(delivery) if self.is_given_to_another(delivery, member) => {
+            Authority::Expander(delivery) if self.is_assigned_elsewhere(delivery, member) => {
                 Err(Denial::GivenToAnother(delivery))
             }
             Authority::JoinToken(hash) if asker.secret != Some(hash) => Err(Denial::NoJoinToken),
@@ -84,7 +84,7 @@ impl ClusterState {
 
     /// Checks the token behind an entry again when the entry is applied. The token may have been revoked
     /// since.
-    pub(crate) fn still_allows(&self, entry: &Entry) -> Result<(), Refusal> {
+    pub(crate) fn recheck_token(&self, entry: &Entry) -> Result<(), Refusal> {
         let (Some(token), Authority::Person(needed)) = (*entry.by, entry.command.authority()) else {
             return Ok(());
         };
@@ -108,7 +108,7 @@ impl ClusterState {
     }
 
     /// False if nobody expands the delivery now. Its fence then decides whether the command is accepted.
-    fn is_given_to_another(&self, delivery: DeliveryId, member: NodeId) -> bool {
+    fn is_assigned_elsewhere(&self, delivery: DeliveryId, member: NodeId) -> bool {
         let state = self.deliveries.get(&delivery).map(|delivery| &delivery.state);
         matches!(state, Some(DeliveryState::Expanding { node, .. }) if *node != member)
     }
@@ -134,7 +134,7 @@ mod tests {
     }
 
     fn state() -> ClusterState {
-        let mut state = ClusterState { release: NAMES_PERSONS, ..ClusterState::default() };
+        let mut state = ClusterState { release: FORWARDS_TOKENS_SINCE, ..ClusterState::default() };
         let gone =
             Command::from(crate::RemoveMember { node: GONE, name: "gone".parse().expect("a good name") });
         let made =

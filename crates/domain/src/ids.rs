@@ -111,11 +111,11 @@ impl RunId {
     #[must_use]
     pub fn after(self, earlier: Self) -> Self {
         let rest = self.0 & ((1 << UNNUMBERED_BITS) - 1);
-        self.max(Self(Self::first_with(earlier.numeric().unwrap_or(0) + 1).0 | rest))
+        self.max(Self(Self::lowest_with_number(earlier.numeric().unwrap_or(0) + 1).0 | rest))
     }
 
     /// The lowest id with this numeric form.
-    pub(crate) fn first_with(number: u64) -> Self {
+    pub(crate) fn lowest_with_number(number: u64) -> Self {
         Self(u128::from(number) << UNNUMBERED_BITS)
     }
 }

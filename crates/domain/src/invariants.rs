@@ -6,7 +6,7 @@ mod storage;
 
 use std::collections::BTreeMap;
 
-use crate::queue::Host;
+use crate::queue::NodeProfile;
 use crate::{AttemptId, ClusterState, DeliveryState, JobId, JobState, NodeId, QueueKey, limits};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -19,7 +19,7 @@ pub struct Violation {
 
 type Check = Result<(), Violation>;
 
-fn broken(number: &'static str, found: impl Into<String>) -> Check {
+fn violation(number: &'static str, found: impl Into<String>) -> Check {
     Err(Violation { number, found: found.into() })
 }
 
@@ -49,9 +49,9 @@ pub fn check_state(state: &ClusterState) -> Check {
     queue::tally_is_right(state)?;
     queue::reservations_are_usable(state)?;
     queue::devices_have_one_job(state)?;
-    storage::copies_are_of_the_blobs_in_use(state)?;
+    storage::copies_match_used_blobs(state)?;
     storage::output_belongs_to_attempts(state)?;
-    storage::growing_logs_have_a_second_node(state)?;
+    storage::open_logs_have_a_follower(state)?;
     pending_deliveries_are_those_not_expanded(state)
 }
 
@@ -75,7 +75,11 @@ pub fn queue_is_the_queued_jobs(state: &ClusterState) -> Check {
         keys
     };
     let queue: Vec<QueueKey> = state.queue.iter().map(|(key, ())| *key).collect();
-    if queue == queued { Ok(()) } else { broken("Q-1", format!("queue {queue:?}, queued jobs {queued:?}")) }
+    if queue == queued {
+        Ok(())
+    } else {
+        violation("Q-1", format!("queue {queue:?}, queued jobs {queued:?}"))
+    }
 }
 
 /// `held` lists exactly the jobs in state `Placed` or `Running`, each under its node.
@@ -85,7 +89,11 @@ pub fn held_is_the_placed_and_running_jobs(state: &ClusterState) -> Check {
         state.jobs.iter().filter(|(_, job)| holds(job.state)).map(|(id, job)| (job.node, *id)).collect();
     jobs.sort();
     let held: Vec<(NodeId, JobId)> = state.held.iter().map(|(key, ())| *key).collect();
-    if held == jobs { Ok(()) } else { broken("Q-2", format!("held {held:?}, placed and running {jobs:?}")) }
+    if held == jobs {
+        Ok(())
+    } else {
+        violation("Q-2", format!("held {held:?}, placed and running {jobs:?}"))
+    }
 }
 
 /// a job has at most one open attempt. It is the last one, and it is open only while the job is placed
@@ -93,19 +101,19 @@ pub fn held_is_the_placed_and_running_jobs(state: &ClusterState) -> Check {
 pub fn at_most_one_open_attempt(state: &ClusterState) -> Check {
     let mut last: Option<(AttemptId, crate::Fence)> = None;
     for (id, attempt) in state.attempts.iter() {
-        let Some(job) = state.jobs.get(&id.job) else { return broken("Q-3", format!("{id} has no job")) };
+        let Some(job) = state.jobs.get(&id.job) else { return violation("Q-3", format!("{id} has no job")) };
         let present = job.attempts == id.number && matches!(job.state, JobState::Placed | JobState::Running);
         if attempt.outcome.is_none() != present {
-            return broken("Q-3", format!("{id} of a job {:?}: outcome {:?}", job.state, attempt.outcome));
+            return violation("Q-3", format!("{id} of a job {:?}: outcome {:?}", job.state, attempt.outcome));
         }
         if present && (job.fence, job.node) != (attempt.fence, attempt.node) {
-            return broken("Q-3", format!("{id}: fence or node differ between job and attempt"));
+            return violation("Q-3", format!("{id}: fence or node differ between job and attempt"));
         }
         if let Some((before, fence)) = last
             && before.job == id.job
             && fence >= attempt.fence
         {
-            return broken("Q-3", format!("{id} has fence {}, {before} has {fence}", attempt.fence));
+            return violation("Q-3", format!("{id} has fence {}, {before} has {fence}", attempt.fence));
         }
         last = Some((*id, attempt.fence));
     }
@@ -118,9 +126,9 @@ pub fn capacity_is_never_exceeded(before: &ClusterState, after: &ClusterState) -
     for (id, node) in after.nodes.iter() {
         let (was, is) = (before.tally.used(*id), after.tally.used(*id));
         if is.slots > was.slots {
-            let total = Host::of(after, *id, node).total;
+            let total = NodeProfile::from_state(after, *id, node).total;
             if !total.minus(was).covers(&is.minus(was)) {
-                return broken("N-1", format!("node {id}: its jobs take {is:?} of {total:?}"));
+                return violation("N-1", format!("node {id}: its jobs take {is:?} of {total:?}"));
             }
         }
     }
@@ -139,7 +147,7 @@ pub fn no_job_before_its_needs(state: &ClusterState) -> Check {
             _ => open == 0,
         };
         if !right {
-            return broken(
+            return violation(
                 "J-1",
                 format!("job {id} is {:?} while {open} of its needs are not finished", job.state),
             );
@@ -152,8 +160,8 @@ pub fn no_job_before_its_needs(state: &ClusterState) -> Check {
 pub fn only_what_lasts_outlives_a_cancel(state: &ClusterState) -> Check {
     let cancelled = |id: &JobId| state.runs.get(&id.run).is_some_and(|run| run.cancel_requested);
     for (id, job) in state.jobs.iter().filter(|(id, job)| job.outcome().is_none() && cancelled(id)) {
-        if !job.cancel_requested && !state.lasts(*id) {
-            return broken("J-3", format!("job {id} is {:?} in a run that was cancelled", job.state));
+        if !job.cancel_requested && !state.runs_after_cancel(*id) {
+            return violation("J-3", format!("job {id} is {:?} in a run that was cancelled", job.state));
         }
     }
     Ok(())
@@ -167,12 +175,12 @@ pub fn counts_are_right(state: &ClusterState) -> Check {
     }
     let total: u32 = per_run.values().sum();
     if total != state.open_jobs {
-        return broken("C-1", format!("{} open jobs are counted, there are {total}", state.open_jobs));
+        return violation("C-1", format!("{} open jobs are counted, there are {total}", state.open_jobs));
     }
     for (id, run) in state.runs.iter() {
         let open = per_run.get(id).copied().unwrap_or(0);
         if u32::from(run.open_jobs) != open {
-            return broken("C-1", format!("run {id} counts {} open jobs, it has {open}", run.open_jobs));
+            return violation("C-1", format!("run {id} counts {} open jobs, it has {open}", run.open_jobs));
         }
     }
     Ok(())
@@ -182,7 +190,7 @@ pub fn counts_are_right(state: &ClusterState) -> Check {
 pub fn finished_runs_are_finished(state: &ClusterState) -> Check {
     match state.runs.iter().find(|(_, run)| run.outcome.is_some() != (run.open_jobs == 0)) {
         Some((id, run)) => {
-            broken("R-1", format!("run {id}: {} open jobs, outcome {:?}", run.open_jobs, run.outcome))
+            violation("R-1", format!("run {id}: {} open jobs, outcome {:?}", run.open_jobs, run.outcome))
         }
         None => Ok(()),
     }
@@ -192,13 +200,13 @@ pub fn finished_runs_are_finished(state: &ClusterState) -> Check {
 pub fn nothing_is_held_by_a_lost_node(state: &ClusterState) -> Check {
     let lost = |id: &NodeId| state.nodes.get(id).is_none_or(|node| node.lost);
     if let Some(((node, job), ())) = state.held.iter().find(|((node, _), ())| lost(node)) {
-        return broken("N-2", format!("job {job} is held by the lost node {node}"));
+        return violation("N-2", format!("job {job} is held by the lost node {node}"));
     }
     for (id, delivery) in state.deliveries.iter() {
         if let DeliveryState::Expanding { node, .. } = &delivery.state
             && lost(node)
         {
-            return broken("N-2", format!("delivery {id} is expanded by the lost node {node}"));
+            return violation("N-2", format!("delivery {id} is expanded by the lost node {node}"));
         }
     }
     Ok(())
@@ -209,10 +217,10 @@ pub fn nothing_is_held_by_a_lost_node(state: &ClusterState) -> Check {
 pub fn drains_are_of_nodes_that_drain(state: &ClusterState) -> Check {
     for (id, node) in state.nodes.iter() {
         if node.drain_until.is_some() && !node.drain {
-            return broken("N-3", format!("node {id} does not drain, until {:?}", node.drain_until));
+            return violation("N-3", format!("node {id} does not drain, until {:?}", node.drain_until));
         }
         if node.leave.is_some_and(|leave| leave.boot != node.boot) {
-            return broken("N-3", format!("node {id} of life {:?} has {:?}", node.boot, node.leave));
+            return violation("N-3", format!("node {id} of life {:?} has {:?}", node.boot, node.leave));
         }
     }
     Ok(())
@@ -230,7 +238,7 @@ pub fn tables_agree(state: &ClusterState) -> Check {
         ("repositories and names", state.repos.len(), state.repo_names.len()),
     ];
     if let Some((what, a, b)) = pairs.into_iter().find(|(_, a, b)| a != b) {
-        return broken("T-1", format!("{what}: {a} and {b}"));
+        return violation("T-1", format!("{what}: {a} and {b}"));
     }
     let noted = state.askers.iter().map(|(run, _)| run);
     let noted = noted.chain(state.warnings.iter().map(|(run, _)| run));
@@ -238,13 +246,13 @@ pub fn tables_agree(state: &ClusterState) -> Check {
     let noted = noted.chain(state.first_runs.iter().map(|(run, _)| run));
     let noted = noted.chain(state.job_outbox.iter().map(|(job, _)| &job.run));
     if let Some(run) = noted.into_iter().find(|run| !state.runs.contains(run)) {
-        return broken("T-1", format!("something is noted of run {run}, which is not there"));
+        return violation("T-1", format!("something is noted of run {run}, which is not there"));
     }
     let secrets = state.environment_secrets.iter().map(|(key, _)| key);
     let keys = secrets.chain(state.environment_variables.iter().map(|(key, _)| key));
     let mut of_environments = keys.map(|(repo, name, _)| (*repo, name.clone()));
     if let Some((repo, name)) = of_environments.find(|id| !state.environments.contains(id)) {
-        return broken(
+        return violation(
             "T-1",
             format!("a secret or variable is of {name} of {repo}, which is no environment"),
         );
@@ -255,7 +263,7 @@ pub fn tables_agree(state: &ClusterState) -> Check {
         .find(|(_, job)| job.losses + job.failures > job.retry.attempts.min(limits::MAX_ATTEMPTS))
     {
         let (found, max) = (job.losses + job.failures, job.retry.attempts);
-        return broken("T-1", format!("job {id} did not succeed {found} times of {max}"));
+        return violation("T-1", format!("job {id} did not succeed {found} times of {max}"));
     }
     Ok(())
 }
@@ -272,7 +280,7 @@ pub fn pending_deliveries_are_those_not_expanded(state: &ClusterState) -> Check 
     if open == pending {
         Ok(())
     } else {
-        broken("D-1", format!("pending {pending:?}, not expanded {open:?}"))
+        violation("D-1", format!("pending {pending:?}, not expanded {open:?}"))
     }
 }
 
@@ -282,11 +290,11 @@ pub fn members_are_known_once(state: &ClusterState) -> Check {
     let registered = state.nodes.iter().map(|(id, node)| (*id, &node.name));
     for (id, name) in registered.chain(state.admitted.iter().map(|(id, node)| (*id, &node.name))) {
         if state.removed.contains(&id) {
-            return broken("M-1", format!("node {id} was removed and is known as {name}"));
+            return violation("M-1", format!("node {id} was removed and is known as {name}"));
         }
         let owner = *owners.entry(name).or_insert(id);
         if owner != id {
-            return broken("M-1", format!("the name {name} belongs to {owner} and to {id}"));
+            return violation("M-1", format!("the name {name} belongs to {owner} and to {id}"));
         }
     }
     Ok(())
@@ -296,11 +304,11 @@ pub fn members_are_known_once(state: &ClusterState) -> Check {
 /// remembered.
 pub fn removed_is_for_ever(before: &ClusterState, after: &ClusterState) -> Check {
     if let Some((id, _)) = before.removed.iter().find(|(id, _)| !after.removed.contains(id)) {
-        return broken("M-2", format!("node {id} had been removed"));
+        return violation("M-2", format!("node {id} had been removed"));
     }
     for (id, token) in before.join_tokens.iter().filter(|(_, token)| token.used.is_some()) {
         if after.join_tokens.get(id).is_some_and(|now| now != token) {
-            return broken("M-2", format!("join token {id} had been used as {:?}", token.used));
+            return violation("M-2", format!("join token {id} had been used as {:?}", token.used));
         }
     }
     Ok(())
@@ -316,15 +324,15 @@ pub fn paused_runs_stand_still(state: &ClusterState) -> Check {
     };
     if let Some((id, job)) = state.jobs.iter().find(wrong) {
         let paused = state.paused_runs.get(&id.run);
-        return broken("P-1", format!("job {id} is {:?}, its run: {paused:?}", job.state));
+        return violation("P-1", format!("job {id} is {:?}, its run: {paused:?}", job.state));
     }
     let open = |id: &crate::RunId| state.runs.get(id).is_some_and(|run| run.outcome.is_none());
     if let Some((id, _)) = state.paused_runs.iter().find(|(id, _)| !open(id)) {
-        return broken("P-1", format!("run {id} is paused and not open"));
+        return violation("P-1", format!("run {id} is paused and not open"));
     }
     let open = |id: &AttemptId| state.attempts.get(id).is_some_and(|attempt| attempt.outcome.is_none());
     match state.paused_attempts.iter().find(|(id, _)| !open(id)) {
-        Some((id, _)) => broken("P-1", format!("attempt {id} is paused and not open")),
+        Some((id, _)) => violation("P-1", format!("attempt {id} is paused and not open")),
         None => Ok(()),
     }
 }
@@ -336,14 +344,14 @@ pub fn undecided_is_the_deciding_jobs(state: &ClusterState) -> Check {
         state.jobs.iter().filter(|(_, job)| job.state == JobState::Deciding).map(|(id, _)| *id).collect();
     let undecided: Vec<_> = state.undecided.iter().map(|(id, ())| *id).collect();
     if undecided != deciding {
-        return broken("Q-4", format!("undecided {undecided:?}, deciding {deciding:?}"));
+        return violation("Q-4", format!("undecided {undecided:?}, deciding {deciding:?}"));
     }
     for (id, job) in state.jobs.iter().filter(|(_, job)| job.state == JobState::Open) {
         if !matches!(job.form, crate::JobForm::Group { .. }) {
-            return broken("Q-4", format!("job {id} is open and no group"));
+            return violation("Q-4", format!("job {id} is open and no group"));
         }
         if state.members(id.run, id.index).all(|(_, member)| member.outcome().is_some()) {
-            return broken("Q-4", format!("group {id} is open and all its members are finished"));
+            return violation("Q-4", format!("group {id} is open and all its members are finished"));
         }
     }
     Ok(())
@@ -363,7 +371,7 @@ pub fn groups_are_of_open_ones(state: &ClusterState) -> Check {
                 None => state.runs.get(&claimant.run).is_some_and(|run| run.outcome.is_none()),
             };
             if !open || !seen.insert(*claimant) {
-                return broken(
+                return violation(
                     "G-1",
                     format!("{claimant:?} of the group {id:?} is finished, or there twice"),
                 );
@@ -377,10 +385,10 @@ pub fn groups_are_of_open_ones(state: &ClusterState) -> Check {
 pub fn who_waits_is_held(state: &ClusterState) -> Check {
     let held = |id: &JobId| state.jobs.get(id).is_some_and(|job| job.state == JobState::Held);
     if let Some((id, until)) = state.backoffs.iter().find(|(id, _)| !held(id)) {
-        return broken("H-1", format!("job {id} is tried again at {until:?} and not held"));
+        return violation("H-1", format!("job {id} is tried again at {until:?} and not held"));
     }
     match state.reviews.iter().find(|(id, review)| review.is_open() && !held(id)) {
-        Some((id, _)) => broken("H-1", format!("job {id} waits for a review and is not held")),
+        Some((id, _)) => violation("H-1", format!("job {id} waits for a review and is not held")),
         None => Ok(()),
     }
 }
@@ -389,12 +397,12 @@ pub fn who_waits_is_held(state: &ClusterState) -> Check {
 fn reused_jobs_need_only_reused_jobs(state: &ClusterState) -> Check {
     for (id, _) in state.reused.iter() {
         let Some(job) = state.jobs.get(id).filter(|job| job.outcome().is_some()) else {
-            return broken("R-2", format!("the reused job {id} is unknown or not finished"));
+            return violation("R-2", format!("the reused job {id} is unknown or not finished"));
         };
         let needs = job.needs.iter().map(|index| JobId { index: *index, ..*id });
         let mut inputs = needs.chain(state.members(id.run, id.index).map(|(id, _)| id));
         if let Some(other) = inputs.find(|other| !state.reused.contains(other)) {
-            return broken("R-2", format!("job {id} is reused, but {other} runs again"));
+            return violation("R-2", format!("job {id} is reused, but {other} runs again"));
         }
     }
     Ok(())
@@ -406,7 +414,7 @@ fn notifications_belong_to_rules(state: &ClusterState) -> Check {
     let allowed: usize = state.rules.iter().map(|(name, _)| of_rule(name)).sum();
     match state.notifications.len() - allowed {
         0 => Ok(()),
-        others => broken("T-2", format!("{others} messages have no rule, or are over its limit")),
+        others => violation("T-2", format!("{others} messages have no rule, or are over its limit")),
     }
 }
 
@@ -414,17 +422,17 @@ fn notifications_belong_to_rules(state: &ClusterState) -> Check {
 pub fn finished_never_changes(before: &ClusterState, after: &ClusterState) -> Check {
     for (id, job) in before.jobs.iter().filter(|(_, job)| job.outcome().is_some()) {
         if after.jobs.get(id).is_some_and(|now| now != job) {
-            return broken("J-2", format!("job {id} was {:?}", job.state));
+            return violation("J-2", format!("job {id} was {:?}", job.state));
         }
     }
     for (id, attempt) in before.attempts.iter().filter(|(_, attempt)| attempt.outcome.is_some()) {
         if after.attempts.get(id).is_some_and(|now| now != attempt) {
-            return broken("J-2", format!("attempt {id} had ended {:?}", attempt.outcome));
+            return violation("J-2", format!("attempt {id} had ended {:?}", attempt.outcome));
         }
     }
     for (id, run) in before.runs.iter().filter(|(_, run)| run.outcome.is_some()) {
         if after.runs.get(id).is_some_and(|now| now != run) {
-            return broken("J-2", format!("run {id} had ended {:?}", run.outcome));
+            return violation("J-2", format!("run {id} had ended {:?}", run.outcome));
         }
     }
     Ok(())
@@ -434,7 +442,7 @@ pub fn finished_never_changes(before: &ClusterState, after: &ClusterState) -> Ch
 pub fn fences_only_grow(before: &ClusterState, after: &ClusterState) -> Check {
     for (id, job) in before.jobs.iter() {
         if after.jobs.get(id).is_some_and(|now| now.fence < job.fence || now.attempts < job.attempts) {
-            return broken("F-1", format!("job {id} had fence {} at attempt {}", job.fence, job.attempts));
+            return violation("F-1", format!("job {id} had fence {} at attempt {}", job.fence, job.attempts));
         }
     }
     Ok(())
@@ -445,6 +453,6 @@ pub fn time_never_goes_back(before: &ClusterState, after: &ClusterState) -> Chec
     if after.now >= before.now {
         Ok(())
     } else {
-        broken("C-2", format!("{:?} after {:?}", after.now, before.now))
+        violation("C-2", format!("{:?} after {:?}", after.now, before.now))
     }
 }

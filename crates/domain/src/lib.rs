@@ -62,12 +62,12 @@ pub use trust::{Resource, TrustLevel, TrustSettings, Verified, VolumeScope, full
 pub type LogIndex = u64;
 
 /// Shared text, for fields that many records have in common.
-fn shared(text: &str) -> std::sync::Arc<str> {
+fn shared_str(text: &str) -> std::sync::Arc<str> {
     // The default needs no allocation.
     if text.is_empty() { std::sync::Arc::default() } else { text.into() }
 }
 
-/// As [`shared`], for lists.
+/// As [`shared_str`], for lists.
 fn shared_list<T: Clone>(items: &[T]) -> std::sync::Arc<[T]> {
     if items.is_empty() { std::sync::Arc::default() } else { items.into() }
 }

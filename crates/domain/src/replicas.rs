@@ -10,7 +10,7 @@ use crate::{ClusterState, CopyLocation, Digest, Node, NodeId};
 /// A label that begins with this names the node's zone.
 const ZONE: &str = "zone=";
 /// Nodes examined to find the second node of a log. This keeps a placement cheap in a large cluster.
-const NEIGHBOURS: usize = 16;
+const MAX_FOLLOWER_CANDIDATES: usize = 16;
 
 impl Node {
     fn zone(&self) -> Option<&str> {
@@ -103,11 +103,11 @@ impl ClusterState {
 
     /// The node that copies the growing logs of `first`: the next one by id, if possible one that does not
     /// drain and is in another zone.
-    pub(crate) fn second_node(&self, first: NodeId) -> Option<NodeId> {
+    pub(crate) fn log_follower(&self, first: NodeId) -> Option<NodeId> {
         let own = self.nodes.get(&first)?;
         let before = std::iter::once_with(|| self.nodes.range(..first)).flatten();
         let ring = self.nodes.range((Bound::Excluded(first), Bound::Unbounded)).chain(before);
-        let near = ring.filter(|(_, node)| !node.lost).take(NEIGHBOURS);
+        let near = ring.filter(|(_, node)| !node.lost).take(MAX_FOLLOWER_CANDIDATES);
         let mut best = None;
         for (id, node) in near {
             let flaws = (node.drains(), own.shares_zone(node));

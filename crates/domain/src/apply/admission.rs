@@ -53,7 +53,7 @@ impl ClusterState {
         if self.unapproved.contains(&id.run) {
             return Some(Hold::Approval);
         }
-        if self.waits_in_its_group(id.run) {
+        if self.waits_in_concurrency_group(id.run) {
             return Some(Hold::RunGroup);
         }
         if self.waits_for_review(id, job, run) {
@@ -62,7 +62,7 @@ impl ClusterState {
         if self.backoffs.contains(&id) {
             return Some(if job.attempts == 0 { Hold::WaitTimer } else { Hold::Backoff });
         }
-        if self.is_full(id, job) {
+        if self.is_matrix_full(id, job) {
             return Some(Hold::Parallel);
         }
         // A job that has not joined its group yet is not held by it.
@@ -75,12 +75,12 @@ impl ClusterState {
     }
 
     /// Whether the job's matrix already runs as many jobs as it may.
-    fn is_full(&self, id: JobId, job: &Job) -> bool {
-        !self.before_in_matrix(id, job).is_empty()
+    fn is_matrix_full(&self, id: JobId, job: &Job) -> bool {
+        !self.blocking_matrix_members(id, job).is_empty()
     }
 
     /// The active members of the job's matrix, if no other member may start now. Otherwise empty.
-    pub(crate) fn before_in_matrix(&self, id: JobId, job: &Job) -> Vec<JobId> {
+    pub(crate) fn blocking_matrix_members(&self, id: JobId, job: &Job) -> Vec<JobId> {
         let Some(group) = job.group else { return Vec::new() };
         let of = self.jobs.get(&JobId { index: group, ..id }).map(|group| group.form);
         let Some(JobForm::Group { max_parallel: max @ 1.., .. }) = of else { return Vec::new() };
@@ -99,11 +99,11 @@ impl ApplyContext<'_> {
         if self.end_without_labels(id) || self.fail_unless_ref_is_listed(id) {
             return;
         }
-        if !self.state.unapproved.contains(&id.run) && !self.state.waits_in_its_group(id.run) {
+        if !self.state.unapproved.contains(&id.run) && !self.state.waits_in_concurrency_group(id.run) {
             self.start_wait_timer(id);
         }
         let hold = self.state.hold(id);
-        let held = hold.is_some() || !self.claim_of_job(id);
+        let held = hold.is_some() || !self.join_job_group(id);
         let Some(job) = self.state.jobs.get(&id) else { return };
         let to = match (held, job.form) {
             (true, _) => JobState::Held,

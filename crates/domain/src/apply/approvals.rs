@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
-use crate::{Authority, Reply, Right, RunChange, RunId, limits, shared};
+use crate::{Authority, Reply, Right, RunChange, RunId, limits, shared_str};
 
 /// Approves a run, which can then begin. Succeeds if the run does not wait for an approval. Refused if it
 /// is finished.
@@ -25,11 +25,11 @@ impl ApplyCommand for ApproveRun {
             return Err(wrong_state(format!("run {id}"), "finished", "approving it"));
         }
         if context.state.unapproved.remove(&id).is_some() {
-            context.state.approved.insert(id, shared(sender));
+            context.state.approved.insert(id, shared_str(sender));
             context.run_changed(id, RunChange::Approved);
             // Join the concurrency group only now, so that an unapproved run blocks nobody.
-            context.claim_of_run(id);
-            context.notice(id, None);
+            context.join_run_group(id);
+            context.queue_run_status(id, None);
             context.settle(id);
         }
         Ok(Reply::Done)
@@ -38,7 +38,7 @@ impl ApplyCommand for ApproveRun {
 
 impl ApplyContext<'_> {
     /// Cancels the oldest unapproved run if there are too many, so that strangers cannot fill the queue.
-    pub(super) fn make_room_for_unapproved(&mut self, new: RunId) {
+    pub(super) fn evict_oldest_unapproved(&mut self, new: RunId) {
         let repo = |id: &RunId| self.state.runs.get(id).and_then(|run| run.repo);
         let waiting = self.state.unapproved.iter().map(|(id, ())| *id);
         let waiting: Vec<_> = waiting.filter(|id| repo(id) == repo(&new)).collect();
@@ -46,7 +46,7 @@ impl ApplyContext<'_> {
             && let Some(first) = waiting.first().copied()
         {
             self.cancel_jobs(first, true, "too many runs of forks wait for approval");
-            self.touched.push(first);
+            self.runs_to_settle.push(first);
         }
     }
 }

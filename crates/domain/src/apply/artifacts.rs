@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
     ArtifactEntry, ArtifactKey, AttemptId, Authority, ClusterState, Fence, JobId, NodeId, Outcome, Pack,
-    Refusal, Reply, RepoId, RunId, limits, shared,
+    Refusal, Reply, RepoId, RunId, limits, shared_str,
 };
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
@@ -47,7 +47,7 @@ impl ApplyCommand for PutArtifact {
             return Ok(Reply::Done);
         }
         self.check_name(state)?;
-        self.check_room(state, replaced)?;
+        self.check_quota(state, replaced)?;
         let entry = ArtifactEntry {
             id: context.fence.0,
             upload: self.upload,
@@ -80,7 +80,7 @@ impl PutArtifact {
         }
     }
 
-    fn check_room(&self, state: &ClusterState, replaced: Option<ArtifactEntry>) -> Result<(), Refusal> {
+    fn check_quota(&self, state: &ClusterState, replaced: Option<ArtifactEntry>) -> Result<(), Refusal> {
         if replaced.is_none() && state.artifacts_of(self.attempt).count() >= limits::MAX_ARTIFACTS {
             return Err(invalid(
                 "the artifact",
@@ -154,7 +154,8 @@ impl ApplyCommand for ExpireArtifacts {
 impl ClusterState {
     /// The artifacts that an attempt uploaded, by name.
     pub fn artifacts_of(&self, attempt: AttemptId) -> impl Iterator<Item = (&str, &ArtifactEntry)> {
-        let own = self.artifacts.range((attempt, shared(""))..).take_while(move |(key, _)| key.0 == attempt);
+        let own =
+            self.artifacts.range((attempt, shared_str(""))..).take_while(move |(key, _)| key.0 == attempt);
         own.map(|((_, name), entry)| (&**name, entry))
     }
 
@@ -190,7 +191,7 @@ impl ClusterState {
 
     fn uploads(&self, run: RunId) -> impl Iterator<Item = (&ArtifactKey, &ArtifactEntry)> {
         let first = AttemptId { job: JobId { run, index: 0 }, number: 0 };
-        self.artifacts.range((first, shared(""))..).take_while(move |(key, _)| key.0.job.run == run)
+        self.artifacts.range((first, shared_str(""))..).take_while(move |(key, _)| key.0.job.run == run)
     }
 
     pub(super) fn remove_artifacts(&mut self, run: RunId, by_name_and_id: impl Fn(&str, u64) -> bool) {
@@ -218,7 +219,7 @@ impl ClusterState {
 
     /// Shares an attempt's artifacts with another attempt of the same repository.
     pub(super) fn share_artifacts(&mut self, from: AttemptId, to: AttemptId) {
-        let all: Vec<_> = self.artifacts_of(from).map(|(name, entry)| (shared(name), *entry)).collect();
+        let all: Vec<_> = self.artifacts_of(from).map(|(name, entry)| (shared_str(name), *entry)).collect();
         for (name, entry) in all {
             for blob in entry.pack.blobs() {
                 self.share_blob(blob);

@@ -1,6 +1,6 @@
 //! Ends attempts, and queues jobs again whose attempt was lost.
 
-use super::{ApplyContext, clipped};
+use super::{ApplyContext, truncate_reason};
 use crate::{Effect, JobId, JobState, Outcome};
 
 impl ApplyContext<'_> {
@@ -17,7 +17,7 @@ impl ApplyContext<'_> {
         let Some((node, losses, cancelled, lost_too_often)) = self.state.jobs.update(&id, |job| {
             job.losses += u16::from(counts);
             job.fence = fence;
-            let again = !counts || job.retry.again(Outcome::Lost, job.losses + job.failures);
+            let again = !counts || job.retry.should_retry(Outcome::Lost, job.losses + job.failures);
             (job.node, job.losses, job.cancel_requested, !again)
         }) else {
             return;
@@ -49,7 +49,7 @@ impl ApplyContext<'_> {
         self.state.attempts.update(&attempt, |attempt| {
             attempt.outcome = Some(outcome);
             attempt.finished_at = now;
-            attempt.reason = clipped(reason);
+            attempt.reason = truncate_reason(reason);
         });
     }
 }

@@ -3,11 +3,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::members::was_removed;
+use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
     Authority, CacheEntry, CacheId, ClusterState, CopyLocation, NodeId, Release, Reply, RepoId, Right,
-    TrustLevel, limits, shared,
+    TrustLevel, limits, shared_str,
 };
 
 /// Records a cache that a job saved. An existing cache with the same key stays, unless its node is lost.
@@ -48,7 +48,7 @@ impl ApplyCommand for PutCache {
             return Err(invalid("size", why));
         }
         if context.state.removed.contains(&entry.node) {
-            return Err(was_removed(entry.node, "keeping a cache"));
+            return Err(removed_node_refusal(entry.node, "keeping a cache"));
         }
         let id = entry.id(repo);
         if !context.state.has_cache(&id, *entry.trust) {
@@ -56,7 +56,7 @@ impl ApplyCommand for PutCache {
             context.state.use_blob(entry.blob(), entry.node);
             context.remove_cache(&id);
             context.state.caches.insert(id, CacheEntry { created_at: now, used_at: now, ..entry.clone() });
-            context.make_room(repo, most_bytes);
+            context.evict_caches(repo, most_bytes);
         }
         Ok(Reply::Done)
     }
@@ -77,7 +77,7 @@ impl ApplyCommand for UseCache {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let id = &(self.repo, shared(&self.scope), shared(&self.key), self.version);
+        let id = &(self.repo, shared_str(&self.scope), shared_str(&self.key), self.version);
         let now = context.state.now;
         let used = context.state.caches.update(id, |entry| entry.used_at = now);
         used.map(|()| Reply::Done).ok_or_else(|| not_found("cache", &id.2))
@@ -111,7 +111,7 @@ impl ApplyContext<'_> {
     }
 
     /// Removes the least recently used caches until the rest is within the limits.
-    fn make_room(&mut self, repo: RepoId, most_bytes: u64) {
+    fn evict_caches(&mut self, repo: RepoId, most_bytes: u64) {
         let segments: Vec<_> =
             self.state.caches_of(repo).filter(|(_, entry)| entry.version == CacheEntry::SEGMENT).collect();
         if segments.len() > limits::MAX_SEGMENTS
@@ -180,7 +180,7 @@ impl ClusterState {
 
     /// The caches of a repository.
     pub fn caches_of(&self, repo: RepoId) -> impl Iterator<Item = (&CacheId, &CacheEntry)> {
-        let all = self.caches.range((repo, shared(""), shared(""), [0; 32])..);
+        let all = self.caches.range((repo, shared_str(""), shared_str(""), [0; 32])..);
         all.take_while(move |(id, _)| id.0 == repo)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, not_found, wrong_state};
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
 use crate::{Authority, DeliveryId, DeliveryState, Reply, Right};
 
 /// Ends a delivery without runs. What a node still reports about its expansion is refused.
@@ -25,7 +25,7 @@ impl ApplyCommand for CancelDelivery {
         let delivery = context.state.deliveries.get(&id).ok_or_else(|| not_found("delivery", id))?.clone();
         match &delivery.state {
             DeliveryState::Pending { .. } | DeliveryState::Expanding { .. } => {
-                let reason = clipped(&format!("cancelled by {}", self.sender));
+                let reason = truncate_reason(&format!("cancelled by {}", self.sender));
                 context.end_delivery(id, &delivery, Arc::new([]), reason);
             }
             // Perhaps the same command, sent again after its answer was lost.

@@ -29,8 +29,9 @@ impl ApplyCommand for CancelRun {
             return Err(wrong_state(format!("run {id}"), "finished", "cancelling it"));
         }
         // A run that has not begun leaves nothing to clean up, so its `lasting` jobs are cancelled too.
-        let force = force || context.state.unapproved.contains(&id) || context.state.waits_in_its_group(id);
-        let token = context.by.and_then(|by| context.state.tokens.get(&by));
+        let force =
+            force || context.state.unapproved.contains(&id) || context.state.waits_in_concurrency_group(id);
+        let token = context.token.and_then(|by| context.state.tokens.get(&by));
         let why = token.map(|token| format!("token:{} cancelled its run", token.name));
         context.cancel_jobs(id, force, &why.unwrap_or_default());
         context.settle(id);
@@ -41,7 +42,7 @@ impl ApplyCommand for CancelRun {
 impl ClusterState {
     /// Whether a job runs even if its run is cancelled. True for `lasting` and undecided jobs, and for
     /// members of a group that is one of these.
-    pub(crate) fn lasts(&self, id: JobId) -> bool {
+    pub(crate) fn runs_after_cancel(&self, id: JobId) -> bool {
         self.with_groups(id)
             .any(|id| self.jobs.get(&id).is_some_and(|job| job.lasting || job.form == JobForm::Undecided))
     }
@@ -84,16 +85,16 @@ impl ApplyContext<'_> {
 
     /// Skips `lasting` jobs, unless `force` is set.
     fn cancel_one(&mut self, id: JobId, force: bool, why: &str) {
-        if !force && self.state.lasts(id) {
+        if !force && self.state.runs_after_cancel(id) {
             return;
         }
         let Some(job) = self.state.jobs.get(&id).filter(|job| job.outcome().is_none()).cloned() else {
             return;
         };
-        self.because(id, why);
+        self.record_reason(id, why);
         if !job.cancel_requested && matches!(job.state, JobState::Placed | JobState::Running | JobState::Open)
         {
-            self.changed(job.change(id, JobChange::CancelRequested));
+            self.record_change(job.to_change(id, JobChange::CancelRequested));
         }
         match job.state {
             JobState::Finished(_) => {}

@@ -4,14 +4,14 @@ use super::ApplyContext;
 use crate::{Change, ChangeId, Changed, Job, JobChange, JobId, Node, NodeChange, NodeId, RunChange, RunId};
 
 impl Job {
-    pub(super) fn change(&self, job: JobId, how: JobChange) -> Changed {
+    pub(super) fn to_change(&self, job: JobId, how: JobChange) -> Changed {
         Changed::Job { job, state: self.state, attempt: self.attempts, node: self.node, how }
     }
 }
 
 impl ApplyContext<'_> {
     /// Appends a change to this entry's list.
-    pub(super) fn changed(&mut self, subject: Changed) {
+    pub(super) fn record_change(&mut self, subject: Changed) {
         let index = self.fence.0;
         let last = self.changes.last().filter(|last| last.id.index == index);
         let id = ChangeId { index, ordinal: last.map_or(0, |last| last.id.ordinal + 1) };
@@ -19,17 +19,17 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn run_changed(&mut self, run: RunId, how: RunChange) {
-        self.changed(Changed::Run { run, repo: self.state.repo_of(run), how });
+        self.record_change(Changed::Run { run, repo: self.state.repo_of(run), how });
     }
 
     pub(super) fn job_changed(&mut self, id: JobId, how: JobChange) {
         if let Some(job) = self.state.jobs.get(&id) {
-            self.changed(job.change(id, how));
+            self.record_change(job.to_change(id, how));
         }
     }
 
     pub(super) fn node_changed(&mut self, node: NodeId, how: NodeChange) {
         let drains = self.state.nodes.get(&node).is_some_and(Node::drains);
-        self.changed(Changed::Node { node, drains, how });
+        self.record_change(Changed::Node { node, drains, how });
     }
 }

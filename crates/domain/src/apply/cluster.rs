@@ -62,8 +62,8 @@ impl ClusterState {
             fence: Fence(index),
             effects: Vec::new(),
             changes: &mut Vec::new(),
-            touched: Vec::new(),
-            by: None,
+            runs_to_settle: Vec::new(),
+            token: None,
         };
         for (id, name) in gone.iter().filter(|(id, _)| *id != survivor) {
             if !context.state.removed.contains(id) {

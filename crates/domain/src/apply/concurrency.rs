@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{ApplyContext, clipped};
+use super::{ApplyContext, truncate_reason};
 use crate::{
     Claimant, ClusterState, Concurrency, EventKind, Group, GroupId, JobId, JobState, LogIndex, RepoId, Run,
     RunId,
@@ -23,7 +23,7 @@ impl ClusterState {
     }
 
     /// Whether a run waits for another one in its concurrency group.
-    pub(crate) fn waits_in_its_group(&self, run: RunId) -> bool {
+    pub(crate) fn waits_in_concurrency_group(&self, run: RunId) -> bool {
         let of = self.runs.get(&run).and_then(|run| run.concurrency.as_deref());
         let group = of.and_then(|of| self.groups.get(&self.group_id(run, of)));
         group.is_some_and(|group| group.holder != Claimant { run, job: None })
@@ -48,14 +48,14 @@ impl ClusterState {
                 return true;
             }
             if seen.insert(next) {
-                self.waits_of(next, &mut open);
+                self.add_blockers(next, &mut open);
             }
         }
         false
     }
 
     /// Adds everything that a claimant waits for, either itself or through its jobs.
-    fn waits_of(&self, claimant: Claimant, found: &mut Vec<Claimant>) {
+    fn add_blockers(&self, claimant: Claimant, found: &mut Vec<Claimant>) {
         let is_within = |other: &Claimant| match (claimant.job, other.job) {
             _ if other.run != claimant.run => false,
             (None, _) => true,
@@ -76,13 +76,13 @@ impl ClusterState {
                 found.extend(group.waiting.iter().take(place));
             }
         }
-        self.waits_for_its_matrix(claimant, found);
+        self.add_matrix_blocker(claimant, found);
     }
 
     /// A job may hold the concurrency group and still wait for another member of its matrix. If
     /// the matrix runs one member at a time, that member is added. If it runs several, the job waits for
     /// whichever ends first, so no single one is added.
-    fn waits_for_its_matrix(&self, claimant: Claimant, found: &mut Vec<Claimant>) {
+    fn add_matrix_blocker(&self, claimant: Claimant, found: &mut Vec<Claimant>) {
         let Some((id, job)) = claimant.job.and_then(|index| {
             let id = JobId { run: claimant.run, index };
             Some((id, self.jobs.get(&id)?))
@@ -90,7 +90,7 @@ impl ClusterState {
             return;
         };
         if job.state == JobState::Held
-            && let [other] = self.before_in_matrix(id, job).as_slice()
+            && let [other] = self.blocking_matrix_members(id, job).as_slice()
         {
             found.push(Claimant { run: other.run, job: Some(other.index) });
         }
@@ -102,7 +102,7 @@ impl ClusterState {
 impl ClusterState {
     /// The log index at which the run's delivery was accepted. None for reruns, and for deliveries of the
     /// first release.
-    fn accepted(&self, run: &Run) -> Option<LogIndex> {
+    fn delivery_index(&self, run: &Run) -> Option<LogIndex> {
         let delivery = self.deliveries.get(&run.delivery.filter(|_| run.rerun_of.is_none())?)?;
         Some(*delivery.accepted).filter(|index| *index > 0)
     }
@@ -112,15 +112,16 @@ impl ClusterState {
         let run = |claimant: Claimant| self.runs.get(&claimant.run).filter(|_| claimant.job.is_none());
         let (Some(one), Some(other)) = (run(one), run(other)) else { return false };
         one.event.git_ref == other.event.git_ref
-            && self.accepted(one) > self.accepted(other)
-            && self.accepted(other).is_some()
+            && self.delivery_index(one) > self.delivery_index(other)
+            && self.delivery_index(other).is_some()
     }
 
     /// Finds a run that has taken this run's place in their concurrency group. It comes from a later delivery
     /// of the same ref, but was created first.
-    pub(crate) fn overtaken_by(&self, id: RunId) -> Option<RunId> {
+    pub(crate) fn superseded_by(&self, id: RunId) -> Option<RunId> {
         let run = self.runs.get(&id)?;
-        let (of, accepted) = (run.concurrency.as_deref().filter(|of| !of.queue_all)?, self.accepted(run)?);
+        let (of, accepted) =
+            (run.concurrency.as_deref().filter(|of| !of.queue_all)?, self.delivery_index(run)?);
         let own = Claimant { run: id, job: None };
         let group = self.groups.get(&self.group_id(id, of));
         let waiting = group.iter().flat_map(|group| group.waiting.iter());
@@ -152,7 +153,7 @@ impl ClusterState {
         let recent = |other: &Run| other.created_at.plus_millis(MAX_CLOCK_SKEW_MILLIS) >= since;
         let mut since = self.runs.iter().rev().take_while(|(_, other)| recent(other));
         since
-            .find(|(id, other)| is_same(other) && self.accepted(other) > Some(accepted) && had_turn(id))
+            .find(|(id, other)| is_same(other) && self.delivery_index(other) > Some(accepted) && had_turn(id))
             .map(|(id, _)| *id)
     }
 }
@@ -160,24 +161,24 @@ impl ClusterState {
 impl ApplyContext<'_> {
     /// Adds a new run to its concurrency group, where it begins or waits. Cancels the run if a newer one has
     /// taken its place.
-    pub(super) fn claim_of_run(&mut self, run: RunId) {
-        if let Some(newer) = self.state.overtaken_by(run) {
-            self.cancel_jobs(run, true, &self.took_its_place(newer));
+    pub(super) fn join_run_group(&mut self, run: RunId) {
+        if let Some(newer) = self.state.superseded_by(run) {
+            self.cancel_jobs(run, true, &self.superseded_reason(newer));
             return;
         }
         let of = self.state.runs.get(&run).and_then(|run| run.concurrency.clone());
         if let Some(of) = of {
-            self.claim(Claimant { run, job: None }, &of);
+            self.join_group(Claimant { run, job: None }, &of);
         }
     }
 
     /// Adds a job that is otherwise ready to its concurrency group. Returns whether the job may begin now.
-    pub(super) fn claim_of_job(&mut self, id: JobId) -> bool {
+    pub(super) fn join_job_group(&mut self, id: JobId) -> bool {
         let of = self.state.jobs.get(&id).and_then(|job| job.concurrency.clone());
-        of.is_none_or(|of| self.claim(Claimant { run: id.run, job: Some(id.index) }, &of))
+        of.is_none_or(|of| self.join_group(Claimant { run: id.run, job: Some(id.index) }, &of))
     }
 
-    fn claim(&mut self, claimant: Claimant, of: &Concurrency) -> bool {
+    fn join_group(&mut self, claimant: Claimant, of: &Concurrency) -> bool {
         let id = self.state.group_id(claimant.run, of);
         let Some(group) = self.state.groups.get(&id).cloned() else {
             self.state.groups.insert(id, Group { holder: claimant, waiting: Arc::new([]) });
@@ -197,8 +198,8 @@ impl ApplyContext<'_> {
             && is_cycle
         {
             let reason = format!("it would wait for itself in the concurrency group {:?}", of.group);
-            self.state.reasons.insert(JobId { run: claimant.run, index }, clipped(&reason));
-            self.end_claimant(claimant, true, "");
+            self.state.reasons.insert(JobId { run: claimant.run, index }, truncate_reason(&reason));
+            self.cancel_group_member(claimant, true, "");
             return false;
         }
         // Join the line before cancelling others, so that this claimant is next.
@@ -206,36 +207,36 @@ impl ApplyContext<'_> {
         let later = waiting.iter().position(|other| self.state.is_later(*other, claimant));
         waiting.insert(later.unwrap_or(waiting.len()), claimant);
         self.state.groups.update(&id, |group| group.waiting = waiting.into());
-        let why = self.took_its_place(claimant.run);
+        let why = self.superseded_reason(claimant.run);
         if !of.queue_all {
             for earlier in group.waiting.iter() {
-                self.end_claimant(*earlier, true, &why);
+                self.cancel_group_member(*earlier, true, &why);
             }
         }
         if of.cancel_in_progress {
             // The newcomer waits until the holder's `lasting` jobs end, unless it would then wait for itself.
-            self.end_claimant(group.holder, is_cycle, &why);
+            self.cancel_group_member(group.holder, is_cycle, &why);
         }
         self.state.groups.get(&id).is_some_and(|group| group.holder == claimant)
     }
 
     /// The reason given to runs and jobs that a newer run of their concurrency group cancels.
-    pub(super) fn took_its_place(&self, newer: RunId) -> String {
+    pub(super) fn superseded_reason(&self, newer: RunId) -> String {
         let number = self.state.runs.get(&newer).map_or(0, |run| run.number);
         format!("run {number} ({newer}) took its place in its concurrency group")
     }
 
-    fn end_claimant(&mut self, claimant: Claimant, force: bool, why: &str) {
+    fn cancel_group_member(&mut self, claimant: Claimant, force: bool, why: &str) {
         let Claimant { run, job } = claimant;
         match job {
             Some(index) => self.cancel_job(JobId { run, index }, why),
             None => self.cancel_jobs(run, force, why),
         }
-        self.touched.push(run);
+        self.runs_to_settle.push(run);
     }
 
     /// Removes a finished claimant from its group. The next one in line takes its place.
-    pub(super) fn leave(&mut self, claimant: Claimant, of: &Concurrency) {
+    pub(super) fn leave_group(&mut self, claimant: Claimant, of: &Concurrency) {
         let id = self.state.group_id(claimant.run, of);
         let Some(group) = self.state.groups.get(&id) else { return };
         if group.holder != claimant {
@@ -248,7 +249,7 @@ impl ApplyContext<'_> {
             return;
         };
         let next = Group { holder: *next, waiting: rest.into() };
-        self.touched.push(next.holder.run);
+        self.runs_to_settle.push(next.holder.run);
         self.state.groups.insert(id, next);
     }
 }

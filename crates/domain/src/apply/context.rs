@@ -10,9 +10,9 @@ pub(crate) struct ApplyContext<'a> {
     pub(super) effects: Vec<Effect>,
     pub(super) changes: &'a mut Vec<Change>,
     /// Runs that changed as a side effect of the command. They are settled after the command is done.
-    pub(super) touched: Vec<RunId>,
+    pub(super) runs_to_settle: Vec<RunId>,
     /// The API token that asked for the command, if any.
-    pub(super) by: Option<TokenId>,
+    pub(super) token: Option<TokenId>,
 }
 
 pub(crate) type ApplyResult = Result<Reply, Refusal>;
@@ -36,19 +36,19 @@ pub(crate) trait ApplyCommand {
 
 impl ApplyContext<'_> {
     /// Whether features of the second release may be used.
-    pub(super) fn is_second(&self) -> bool {
+    pub(super) fn has_release_0_2(&self) -> bool {
         self.state.release >= Release::SECOND
     }
 
     /// Whether features of the third release may be used.
-    pub(super) fn is_third(&self) -> bool {
+    pub(super) fn has_release_0_3(&self) -> bool {
         self.state.release >= Release::THIRD
     }
 
     /// Records why a job did not succeed, unless a reason is already recorded.
-    pub(super) fn because(&mut self, id: JobId, why: &str) {
-        if self.is_second() && !why.is_empty() && !self.state.reasons.contains(&id) {
-            self.state.reasons.insert(id, clipped(why));
+    pub(super) fn record_reason(&mut self, id: JobId, why: &str) {
+        if self.has_release_0_2() && !why.is_empty() && !self.state.reasons.contains(&id) {
+            self.state.reasons.insert(id, truncate_reason(why));
         }
     }
 }
@@ -70,6 +70,6 @@ pub(super) fn wrong_state(
 }
 
 /// Cuts a reason to the 2,000 characters that are kept.
-pub(super) fn clipped(reason: &str) -> std::sync::Arc<str> {
-    crate::shared(&reason.chars().take(2000).collect::<String>())
+pub(super) fn truncate_reason(reason: &str) -> std::sync::Arc<str> {
+    crate::shared_str(&reason.chars().take(2000).collect::<String>())
 }

@@ -43,7 +43,7 @@ impl ApplyCommand for DropCopies {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let state = &mut *context.state;
         for digest in &self.digests {
-            let rest = without(state.places(digest), CopyLocation::Node(self.node));
+            let rest = remove_location(state.places(digest), CopyLocation::Node(self.node));
             if self.keep.is_none_or(|keep| Replicas::new(state, keep).are_enough(&rest)) {
                 state.copies.update(digest, |copies| copies.places = rest.into());
             }
@@ -52,7 +52,7 @@ impl ApplyCommand for DropCopies {
     }
 }
 
-fn without(places: &[CopyLocation], gone: CopyLocation) -> Vec<CopyLocation> {
+fn remove_location(places: &[CopyLocation], gone: CopyLocation) -> Vec<CopyLocation> {
     places.iter().copied().filter(|place| *place != gone).collect()
 }
 
@@ -85,13 +85,13 @@ impl ClusterState {
     }
 
     /// Indexes the blobs that release 0.1 stored, so that they get replicated.
-    pub(super) fn begin_copies(&mut self) {
+    pub(super) fn index_existing_blobs(&mut self) {
         let before = self.clone();
         for (blob, node) in before.files_and_caches() {
             self.use_blob(blob, node);
         }
         for (id, attempt) in before.attempts.iter() {
-            let second = if attempt.outcome.is_none() { self.second_node(attempt.node) } else { None };
+            let second = if attempt.outcome.is_none() { self.log_follower(attempt.node) } else { None };
             self.open_logs.insert(*id, second);
         }
     }
@@ -140,7 +140,8 @@ impl ClusterState {
     pub(super) fn forget_copies_of(&mut self, node: NodeId) {
         let (before, place) = (self.copies.clone(), CopyLocation::Node(node));
         for (digest, _) in before.iter().filter(|(_, copies)| copies.places.contains(&place)) {
-            self.copies.update(digest, |copies| copies.places = without(&copies.places, place).into());
+            self.copies
+                .update(digest, |copies| copies.places = remove_location(&copies.places, place).into());
         }
     }
 }

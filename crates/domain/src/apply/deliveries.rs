@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
     Added, Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal,
-    Release, Reply, RepoId, Right, TokenId, limits, shared,
+    Release, Reply, RepoId, Right, TokenId, limits, shared_str,
 };
 
 /// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
@@ -71,7 +71,7 @@ impl ApplyCommand for AcceptDelivery {
         let by_id: Arc<str> = format!("delivery:{repo}:{key}").into();
         let by_body: Arc<str> = format!("body:{repo}:{}", hex(&digest)).into();
         let by_ref: Arc<str> = format!("ref:{repo}:{}", event.git_ref).into();
-        if let Some((known, of)) = context.known_delivery(&by_id).filter(|_| !key.is_empty()) {
+        if let Some((known, of)) = context.find_delivery_by_key(&by_id).filter(|_| !key.is_empty()) {
             // An API client that reuses a key claims to repeat the same request.
             let asked = matches!(event.kind, EventKind::WorkflowDispatch | EventKind::RepositoryDispatch);
             if asked && of != digest {
@@ -79,7 +79,7 @@ impl ApplyCommand for AcceptDelivery {
             }
             return Ok(Reply::Delivery { id: known, duplicate: true });
         }
-        if let Some((known, _)) = context.known_delivery(&by_body) {
+        if let Some((known, _)) = context.find_delivery_by_key(&by_body) {
             if !context.continues_last_push(known, &by_ref, event) {
                 return Ok(Reply::Delivery { id: known, duplicate: true });
             }
@@ -93,7 +93,7 @@ impl ApplyCommand for AcceptDelivery {
         for key in [Some(by_body), by_id, by_ref].into_iter().flatten() {
             context.remember_key(key, KeyTarget::Delivery(id), digest);
         }
-        context.put_delivery(id, repo, context.by, event.clone(), only_path);
+        context.put_delivery(id, repo, context.token, event.clone(), only_path);
         Ok(Reply::Delivery { id, duplicate: false })
     }
 }
@@ -103,7 +103,7 @@ impl ApplyContext<'_> {
     /// the last push of its ref ended: someone moves a branch back and forth. Otherwise the same push was
     /// sent again.
     fn continues_last_push(&self, known: DeliveryId, by_ref: &Arc<str>, event: &Event) -> bool {
-        let last = self.known_delivery(by_ref).filter(|(last, _)| *last != known);
+        let last = self.find_delivery_by_key(by_ref).filter(|(last, _)| *last != known);
         let ended = last.and_then(|(last, _)| Some(&self.state.deliveries.get(&last)?.event.commit));
         event.kind == EventKind::Push
             && !event.before.is_empty()
@@ -133,12 +133,12 @@ impl ApplyContext<'_> {
         let delivery = Delivery {
             repo,
             event: Arc::new(event),
-            only_path: shared(only_path),
+            only_path: shared_str(only_path),
             accepted_at: self.state.now,
             tries: 0,
-            state: DeliveryState::Pending { not_before: self.state.now, reason: shared("") },
-            accepted: if self.is_second() { self.fence.0.into() } else { Added::default() },
-            by: by.filter(|_| self.is_second()).into(),
+            state: DeliveryState::Pending { not_before: self.state.now, reason: shared_str("") },
+            accepted: if self.has_release_0_2() { self.fence.0.into() } else { Added::default() },
+            by: by.filter(|_| self.has_release_0_2()).into(),
         };
         self.state.deliveries.insert(id, delivery);
         self.state.pending_deliveries.insert(id, ());
@@ -147,7 +147,7 @@ impl ApplyContext<'_> {
 
     /// Removes a delivery that led to no runs, together with its keys. Other deliveries are removed with
     /// their last run.
-    pub(super) fn forget_without_runs(&mut self, id: DeliveryId) {
+    pub(super) fn forget_delivery_without_runs(&mut self, id: DeliveryId) {
         let delivery = self.state.deliveries.get(&id);
         if delivery
             .is_some_and(|d| matches!(&d.state, DeliveryState::Expanded { runs, .. } if runs.is_empty()))

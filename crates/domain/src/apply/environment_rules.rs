@@ -1,6 +1,6 @@
 //! Fails the jobs whose environment does not list their ref, and holds jobs for its wait timer.
 
-use super::{ApplyContext, clipped};
+use super::{ApplyContext, truncate_reason};
 use crate::{ClusterState, Effect, Job, JobId, JobState, Outcome, RepoId, Run, full_refs};
 
 impl ClusterState {
@@ -22,7 +22,7 @@ impl ApplyContext<'_> {
         let user = Some(run.event.built().0).filter(|name| !name.is_empty()).unwrap_or("a run without a ref");
         let (name, refs) = (&environment.name, full_refs(&environment.refs));
         let reason = format!("{user} may not use the environment {name:?}, which lists only {refs}");
-        self.state.reasons.insert(id, clipped(&reason));
+        self.state.reasons.insert(id, truncate_reason(&reason));
         self.move_job(id, JobState::Finished(Outcome::Failed));
         true
     }
@@ -34,7 +34,7 @@ impl ApplyContext<'_> {
         let ready = jobs.filter(|(_, job)| matches!(job.state, JobState::Queued | JobState::Held));
         for id in Vec::from_iter(ready.map(|(id, _)| id)) {
             if self.fail_unless_ref_is_listed(id) {
-                self.touched.push(id.run);
+                self.runs_to_settle.push(id.run);
             }
         }
     }
@@ -51,7 +51,7 @@ impl ApplyContext<'_> {
             }
             if latest == self.state.now {
                 self.state.backoffs.remove(&id);
-                self.touched.push(id.run);
+                self.runs_to_settle.push(id.run);
             } else {
                 self.state.backoffs.insert(id, latest);
                 self.effects.push(Effect::WakeClock);

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::environments::key;
+use super::environments::environment_key;
 use super::secrets::check_name;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::{Authority, ClusterState, Reply, RepoId, Right, Sealed, limits, shared};
+use crate::{Authority, ClusterState, Reply, RepoId, Right, Sealed, limits, shared_str};
 
 /// Adds a secret to an environment, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ impl ApplyCommand for PutEnvironmentSecret {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let state = &mut context.state;
-        let of = key(self.repo, &self.environment);
+        let of = environment_key(self.repo, &self.environment);
         if !state.environments.contains(&of) {
             return Err(not_found("environment", &self.environment));
         }
@@ -44,7 +44,7 @@ impl ApplyCommand for PutEnvironmentSecret {
             let why = format!("{bytes} bytes when sealed, the limit is {}", limits::MAX_SEALED_BYTES);
             return Err(invalid("value", why));
         }
-        let id = (of.0, of.1, shared(&self.name));
+        let id = (of.0, of.1, shared_str(&self.name));
         let count = state.secrets_of_environment(self.repo, &self.environment).count();
         if count >= limits::MAX_SECRETS && !state.environment_secrets.contains(&id) {
             return Err(invalid("name", format!("there are {count} secrets, which is the limit")));
@@ -60,8 +60,8 @@ impl ApplyCommand for RemoveEnvironmentSecret {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let (repo, environment) = key(self.repo, &self.environment);
-        let id = (repo, environment, shared(&self.name));
+        let (repo, environment) = environment_key(self.repo, &self.environment);
+        let id = (repo, environment, shared_str(&self.name));
         context.state.environment_secrets.remove(&id).ok_or_else(|| not_found("secret", &self.name))?;
         context.state.secret_limits.remove(&id);
         Ok(Reply::Done)
@@ -71,8 +71,8 @@ impl ApplyCommand for RemoveEnvironmentSecret {
 impl ApplyContext<'_> {
     /// Removes the secrets of one environment of a repository, or of all its environments.
     pub(super) fn forget_environment_secrets(&mut self, repo: RepoId, environment: Option<&str>) {
-        let environment = environment.map(|name| key(repo, name).1);
-        let all = self.state.environment_secrets.range((repo, shared(""), shared(""))..);
+        let environment = environment.map(|name| environment_key(repo, name).1);
+        let all = self.state.environment_secrets.range((repo, shared_str(""), shared_str(""))..);
         let of_repo = all.map(|(id, _)| id).take_while(|id| id.0 == repo);
         let gone: Vec<_> =
             of_repo.filter(|id| environment.as_ref().is_none_or(|of| id.1 == *of)).cloned().collect();
@@ -90,8 +90,8 @@ impl ClusterState {
         repo: RepoId,
         environment: &str,
     ) -> impl Iterator<Item = (&str, &Sealed)> {
-        let (repo, environment) = key(repo, environment);
-        let all = self.environment_secrets.range((repo, environment.clone(), shared(""))..);
+        let (repo, environment) = environment_key(repo, environment);
+        let all = self.environment_secrets.range((repo, environment.clone(), shared_str(""))..);
         all.take_while(move |((of, at, _), _)| *of == repo && *at == environment)
             .map(|((_, _, name), value)| (&**name, value))
     }

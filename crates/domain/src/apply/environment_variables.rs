@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::environments::key;
+use super::environments::environment_key;
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, variables};
-use crate::{Authority, ClusterState, Reply, RepoId, Right, shared};
+use crate::{Authority, ClusterState, Reply, RepoId, Right, shared_str};
 
 /// Adds a variable to an environment, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,13 +32,13 @@ impl ApplyCommand for PutEnvironmentVariable {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let (state, of) = (&mut *context.state, key(self.repo, &self.environment));
+        let (state, of) = (&mut *context.state, environment_key(self.repo, &self.environment));
         if !state.environments.contains(&of) {
             return Err(not_found("environment", &self.environment));
         }
         let known = state.variables_of_environment(self.repo, &self.environment);
         variables::check(&self.name, &self.value, known, "environment")?;
-        state.environment_variables.insert((of.0, of.1, shared(&self.name)), shared(&self.value));
+        state.environment_variables.insert((of.0, of.1, shared_str(&self.name)), shared_str(&self.value));
         Ok(Reply::Done)
     }
 }
@@ -49,8 +49,8 @@ impl ApplyCommand for RemoveEnvironmentVariable {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let (repo, environment) = key(self.repo, &self.environment);
-        let gone = context.state.environment_variables.remove(&(repo, environment, shared(&self.name)));
+        let (repo, environment) = environment_key(self.repo, &self.environment);
+        let gone = context.state.environment_variables.remove(&(repo, environment, shared_str(&self.name)));
         gone.map(|_| Reply::Done).ok_or_else(|| not_found("variable", &self.name))
     }
 }
@@ -58,8 +58,8 @@ impl ApplyCommand for RemoveEnvironmentVariable {
 impl ApplyContext<'_> {
     pub(super) fn forget_environment_variables(&mut self, repo: RepoId, environment: &str) {
         let all = self.state.variables_of_environment(repo, environment);
-        for name in all.map(|(name, _)| shared(name)).collect::<Vec<_>>() {
-            self.state.environment_variables.remove(&(repo, key(repo, environment).1, name));
+        for name in all.map(|(name, _)| shared_str(name)).collect::<Vec<_>>() {
+            self.state.environment_variables.remove(&(repo, environment_key(repo, environment).1, name));
         }
     }
 }
@@ -71,8 +71,8 @@ impl ClusterState {
         repo: RepoId,
         environment: &str,
     ) -> impl Iterator<Item = (&str, &str)> + use<'_> {
-        let (repo, environment) = key(repo, environment);
-        let all = self.environment_variables.range((repo, environment.clone(), shared(""))..);
+        let (repo, environment) = environment_key(repo, environment);
+        let all = self.environment_variables.range((repo, environment.clone(), shared_str(""))..);
         all.take_while(move |((of, at, _), _)| *of == repo && *at == environment)
             .map(|((_, _, name), value)| (&**name, &**value))
     }

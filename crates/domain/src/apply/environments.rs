@@ -8,7 +8,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::trust::check_refs;
 use crate::{
     Added, Authority, ClusterState, Environment, Job, Refusal, Release, Reply, RepoId, Right, Run, limits,
-    shared,
+    shared_str,
 };
 
 /// Registers an environment, or changes the one with this name.
@@ -53,7 +53,7 @@ impl ApplyCommand for PutEnvironment {
         if self.wait_seconds.is_some_and(|seconds| seconds > limits::MAX_WAIT_SECONDS) {
             return Err(invalid("wait_seconds", "the limit is 30 days"));
         }
-        let id = key(repo, name);
+        let id = environment_key(repo, name);
         let count = context.state.environments_of(repo).count();
         if count >= limits::MAX_ENVIRONMENTS && !context.state.environments.contains(&id) {
             return Err(invalid("name", format!("there are {count} environments, which is the limit")));
@@ -63,7 +63,7 @@ impl ApplyCommand for PutEnvironment {
         let refs = self.refs.as_deref().or(known.map(|known| known.refs.as_slice()));
         let wait_seconds = self.wait_seconds.or(known.map(|known| *known.wait_seconds));
         let environment = Environment {
-            name: shared(name),
+            name: shared_str(name),
             approval: self.approval,
             changed_at: context.state.now,
             prevent_self_review: prevent_self_review.unwrap_or_default().into(),
@@ -74,11 +74,11 @@ impl ApplyCommand for PutEnvironment {
         if self.refs.is_some() {
             context.fail_jobs_of_other_refs(repo);
         }
-        if self.approval && context.is_second() {
+        if self.approval && context.has_release_0_2() {
             context.hold_unreviewed(repo);
         }
         context.shorten_wait_timers();
-        context.review_again();
+        context.release_reviewed_jobs();
         Ok(Reply::Done)
     }
 }
@@ -97,17 +97,21 @@ impl ApplyCommand for RemoveEnvironment {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { repo, ref name } = *self;
-        context.state.environments.remove(&key(repo, name)).ok_or_else(|| not_found("environment", name))?;
+        context
+            .state
+            .environments
+            .remove(&environment_key(repo, name))
+            .ok_or_else(|| not_found("environment", name))?;
         context.forget_environment_secrets(repo, Some(name));
         context.forget_environment_variables(repo, name);
         context.shorten_wait_timers();
-        context.review_again();
+        context.release_reviewed_jobs();
         Ok(Reply::Done)
     }
 }
 
 /// The key of an environment in the state.
-pub(super) fn key(repo: RepoId, name: &str) -> (RepoId, Arc<str>) {
+pub(super) fn environment_key(repo: RepoId, name: &str) -> (RepoId, Arc<str>) {
     (repo, name.to_lowercase().into())
 }
 
@@ -129,7 +133,7 @@ impl ApplyContext<'_> {
     pub(super) fn forget_environments(&mut self, repo: RepoId) {
         let names: Vec<_> = self.state.environments_of(repo).map(|one| Arc::clone(&one.name)).collect();
         for name in names {
-            self.state.environments.remove(&key(repo, &name));
+            self.state.environments.remove(&environment_key(repo, &name));
             self.forget_environment_variables(repo, &name);
         }
         self.forget_environment_secrets(repo, None);
@@ -139,12 +143,12 @@ impl ApplyContext<'_> {
 impl ClusterState {
     /// The registered environment that a job is for.
     pub(super) fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {
-        self.environments.get(&key(run.repo?, job.environment.as_deref()?))
+        self.environments.get(&environment_key(run.repo?, job.environment.as_deref()?))
     }
 
     /// The environments of a repository, by name.
     pub fn environments_of(&self, repo: RepoId) -> impl Iterator<Item = &Environment> {
-        let all = self.environments.range((repo, shared(""))..);
+        let all = self.environments.range((repo, shared_str(""))..);
         all.take_while(move |((of, _), _)| *of == repo).map(|(_, environment)| environment)
     }
 }

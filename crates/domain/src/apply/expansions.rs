@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::runs::Origin;
-use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, not_found, wrong_state};
+use super::runs::RunOrigin;
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
 use crate::{
     Added, Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun,
     NodeId, Refusal, Release, Reply, RunId, Timestamp, Triggers, Verified, limits,
@@ -35,7 +35,7 @@ impl ApplyCommand for AssignExpansion {
         };
         // Since the second release, the leader may retry a delivery early, before it expands a later one of
         // the same ref.
-        if not_before > context.state.now && !context.is_second() {
+        if not_before > context.state.now && !context.has_release_0_2() {
             return Err(wrong_state(
                 format!("delivery {id}"),
                 "waiting for its next try",
@@ -104,15 +104,15 @@ impl ApplyCommand for ExpandDelivery {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { delivery: id, fence, numbers_from, .. } = *self;
         let Self { commit, git_ref, payload, runs, reason, triggers, merge, verified, .. } = self;
-        let delivery = context.checked_expansion(id, fence)?;
+        let delivery = context.check_expansion_fence(id, fence)?;
         let present = context.next_number(Some(delivery.repo));
         if let Some(given) = numbers_from.filter(|given| *given != present) {
             return Err(Refusal::NumbersTaken { given, present });
         }
         let is_taken = |id: RunId| {
             let has_twin =
-                || id.numeric().is_some_and(|number| context.state.first_run_with(number).is_some());
-            context.state.runs.contains(&id) || context.is_third() && has_twin()
+                || id.numeric().is_some_and(|number| context.state.find_by_numeric_id(number).is_some());
+            context.state.runs.contains(&id) || context.has_release_0_3() && has_twin()
         };
         if let Some(run) = runs.iter().find(|run| is_taken(run.id)) {
             return Err(Refusal::AlreadyDone { what: format!("making the run {}", run.id) });
@@ -129,7 +129,7 @@ impl ApplyCommand for ExpandDelivery {
         let event = Arc::new(Event { merge: merge.clone(), verified: verified.clone(), ..event });
         for run in runs {
             let number = context.take_number(Some(delivery.repo));
-            let origin = Origin {
+            let origin = RunOrigin {
                 repo: Some(delivery.repo),
                 number,
                 delivery: Some(id),
@@ -145,7 +145,7 @@ impl ApplyCommand for ExpandDelivery {
                 context.create_run(&failed, origin);
             }
         }
-        context.end_delivery(id, &delivery, runs.iter().map(|run| run.id).collect(), clipped(reason));
+        context.end_delivery(id, &delivery, runs.iter().map(|run| run.id).collect(), truncate_reason(reason));
         Ok(Reply::Done)
     }
 }
@@ -169,8 +169,8 @@ impl ApplyCommand for DeferDelivery {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { delivery: id, fence, ref reason, not_before } = *self;
-        context.checked_expansion(id, fence)?;
-        let state = DeliveryState::Pending { not_before, reason: clipped(reason) };
+        context.check_expansion_fence(id, fence)?;
+        let state = DeliveryState::Pending { not_before, reason: truncate_reason(reason) };
         context.state.deliveries.update(&id, |d| d.state = state);
         context.effects.push(Effect::WakeExpansion);
         Ok(Reply::Done)
@@ -199,11 +199,11 @@ impl ApplyContext<'_> {
         }
         // The delivery's keys may already be gone, for example after its git server was down for a long time.
         if self.state.now.millis_since(delivery.accepted_at) > limits::KEY_WINDOW_MILLIS {
-            self.forget_without_runs(id);
+            self.forget_delivery_without_runs(id);
         }
     }
 
-    fn checked_expansion(&self, id: DeliveryId, given: Fence) -> Result<Delivery, Refusal> {
+    fn check_expansion_fence(&self, id: DeliveryId, given: Fence) -> Result<Delivery, Refusal> {
         let delivery = self.state.deliveries.get(&id).ok_or_else(|| not_found("delivery", id))?;
         match delivery.state {
             DeliveryState::Expanding { fence, .. } if fence == given => Ok(delivery.clone()),

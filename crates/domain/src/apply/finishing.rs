@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, truncate_reason};
 use crate::{
     AttemptId, AttemptReport, Authority, CopyLocation, Digest, Fence, NodeId, Progress, Reply, RunId,
     SealedLog, limits,
@@ -27,7 +27,7 @@ impl ApplyCommand for FreeSlot {
         if state.copying.insert(id, ()).is_none()
             && let Some(job) = state.jobs.get(&id).cloned()
         {
-            state.free_room(id, &job);
+            state.release_resources(id, &job);
         }
         Ok(Reply::Done)
     }
@@ -71,7 +71,7 @@ impl ApplyCommand for FinishAttempt {
 impl ApplyContext<'_> {
     pub(super) fn add_warning(&mut self, run: RunId, warning: &str) {
         let mut all = self.state.warnings.get(&run).map_or_else(Vec::new, |all| all.to_vec());
-        let warning = clipped(warning);
+        let warning = truncate_reason(warning);
         if all.len() < limits::MAX_WARNINGS && !all.contains(&warning) {
             all.push(warning);
             self.state.warnings.insert(run, all.into());

@@ -26,7 +26,7 @@ impl ClusterState {
         self.count_open(Sign::Plus, repo, jobs.into());
     }
 
-    pub(super) fn close_job_of(&mut self, run: RunId) {
+    pub(super) fn count_finished_job(&mut self, run: RunId) {
         self.open_jobs -= 1;
         let repo = self.runs.update(&run, |run| {
             run.open_jobs -= 1;
@@ -38,9 +38,9 @@ impl ClusterState {
 
 impl ApplyContext<'_> {
     pub(super) fn add_job(&mut self, id: JobId, job: Job, how: JobChange) {
-        self.changed(job.change(id, how));
+        self.record_change(job.to_change(id, how));
         self.state.put_job(id, job);
-        self.notice_job(id);
+        self.queue_job_status(id);
     }
 
     /// Moves an unfinished job to another state, except `Placed`. Does not update the jobs that need it: see
@@ -70,21 +70,21 @@ impl ApplyContext<'_> {
         }
         if !matches!((was.state, to), (JobState::Waiting(_), JobState::Waiting(_))) {
             let (attempt, node) = (was.attempts, was.node);
-            self.changed(Changed::Job { job: id, state: to, attempt, node, how: JobChange::State });
+            self.record_change(Changed::Job { job: id, state: to, attempt, node, how: JobChange::State });
         }
         match to {
             JobState::Queued => {
                 self.state.queue.insert(QueueKey { since: now, ..was.queue_key(id) }, ());
             }
             JobState::Finished(outcome) => {
-                self.state.close_job_of(id.run);
+                self.state.count_finished_job(id.run);
                 self.effects.push(Effect::JobFinished { job: id, outcome });
-                self.notice_job(id);
+                self.queue_job_status(id);
                 self.state.backoffs.remove(&id);
                 self.state.wait_timers.remove(&id);
                 self.end_review(id);
                 if let Some(of) = &was.concurrency {
-                    self.leave(Claimant { run: id.run, job: Some(id.index) }, of);
+                    self.leave_group(Claimant { run: id.run, job: Some(id.index) }, of);
                 }
             }
             JobState::Deciding => {

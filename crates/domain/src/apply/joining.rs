@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::members::was_removed;
+use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::limits::{
     KEY_WINDOW_MILLIS, MAX_ADDRESS_BYTES, MAX_JOIN_TOKEN_MILLIS, MAX_JOIN_TOKENS, MAX_TOKEN_NAME_BYTES,
@@ -85,7 +85,7 @@ impl ApplyCommand for Join {
             Some(used) if used.node == self.node && used.request == self.request => {
                 return match context.state.admitted.get(&self.node) {
                     Some(admission) if admission.name == self.name => Ok(Reply::Done),
-                    _ => Err(context.why_not(self).unwrap_or_else(|| already_used(id))),
+                    _ => Err(context.join_refusal(self).unwrap_or_else(|| already_used(id))),
                 };
             }
             Some(_) => return Err(already_used(id)),
@@ -94,7 +94,7 @@ impl ApplyCommand for Join {
             }
             None => {}
         }
-        if let Some(refusal) = context.why_not(self) {
+        if let Some(refusal) = context.join_refusal(self) {
             return Err(refusal);
         }
         let at = context.state.now;
@@ -124,10 +124,10 @@ impl ApplyContext<'_> {
     }
 
     /// Why this id and this name cannot join. An id is never used again, and a name belongs to only one id.
-    fn why_not(&self, joining: &Join) -> Option<Refusal> {
+    fn join_refusal(&self, joining: &Join) -> Option<Refusal> {
         let Join { node, ref name, .. } = *joining;
         if self.state.removed.contains(&node) {
-            return Some(was_removed(node, "joining; an emptied data directory makes a new id"));
+            return Some(removed_node_refusal(node, "joining; an emptied data directory makes a new id"));
         }
         if self.state.member_name(node).is_some() {
             return Some(wrong_state(format!("node {node}"), "a member", "joining again"));

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::members::was_removed;
+use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{AttemptId, Authority, ClusterState, CopyLocation, NodeId, Reply, SealedLog};
 
@@ -23,7 +23,7 @@ impl ApplyCommand for SealLogs {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         if context.state.removed.contains(&self.node) {
-            return Err(was_removed(self.node, "sealing logs"));
+            return Err(removed_node_refusal(self.node, "sealing logs"));
         }
         for (attempt, log) in &self.logs {
             context.state.seal_log(*attempt, *log, self.node);
@@ -60,12 +60,12 @@ impl ClusterState {
     }
 
     /// Assigns a follower to each open log that has none, or whose follower is lost.
-    pub(super) fn replace_second_nodes(&mut self) {
+    pub(super) fn replace_log_followers(&mut self) {
         for ((node, job), ()) in self.held.clone().iter() {
             let Some(id) = self.jobs.get(job).map(|record| record.attempt_id(*job)) else { continue };
             let Some(second) = self.open_logs.get(&id) else { continue };
             if !second.is_some_and(|second| self.is_live(CopyLocation::Node(second))) {
-                self.open_logs.insert(id, self.second_node(*node));
+                self.open_logs.insert(id, self.log_follower(*node));
             }
         }
     }

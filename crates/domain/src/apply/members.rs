@@ -64,7 +64,7 @@ impl ApplyContext<'_> {
     }
 }
 
-pub(super) fn was_removed(id: NodeId, wanted: &str) -> Refusal {
+pub(super) fn removed_node_refusal(id: NodeId, wanted: &str) -> Refusal {
     wrong_state(format!("node {id}"), "removed from the cluster", wanted)
 }
 

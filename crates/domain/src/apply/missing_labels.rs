@@ -26,7 +26,8 @@ impl ApplyCommand for ExpireJobs {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         for id in &self.jobs {
             let state = &*context.state;
-            let labels = state.overdue_labels(*id, state.now).filter(|labels| state.expires_for(labels));
+            let labels =
+                state.overdue_labels(*id, state.now).filter(|labels| state.no_member_has_labels(labels));
             let Some(labels) = labels else { continue };
             let why = format!(
                 "no node had the labels {} for 24 hours; to skip or fail such jobs at once, list the label under \
@@ -41,7 +42,7 @@ impl ApplyCommand for ExpireJobs {
 
 impl ClusterState {
     /// Whether jobs with these labels expire because no member has all of them. Lost nodes count as members.
-    pub(crate) fn expires_for(&self, labels: &Labels) -> bool {
+    pub(crate) fn no_member_has_labels(&self, labels: &Labels) -> bool {
         self.release >= Release::THIRD && self.nodes.iter().all(|(_, node)| !node.labels.covers(labels))
     }
 
@@ -59,7 +60,9 @@ impl ClusterState {
         let old = self.queue.iter().filter(|(key, ())| now.millis_since(key.since) >= MISSING_LABELS_MILLIS);
         let has_expired = |id: &JobId| {
             let labels = self.overdue_labels(*id, now);
-            labels.is_some_and(|labels| *known.entry(labels).or_insert_with(|| self.expires_for(labels)))
+            labels.is_some_and(|labels| {
+                *known.entry(labels).or_insert_with(|| self.no_member_has_labels(labels))
+            })
         };
         old.map(|(key, ())| key.job).filter(has_expired).take(MAX_BATCH).collect()
     }
@@ -74,7 +77,8 @@ impl ApplyContext<'_> {
             return false;
         }
         let job = state.jobs.get(&id).filter(|job| job.form == JobForm::Job && job.attempts == 0);
-        let found = job.and_then(|job| missing.find(&job.labels).filter(|_| state.expires_for(&job.labels)));
+        let found =
+            job.and_then(|job| missing.find(&job.labels).filter(|_| state.no_member_has_labels(&job.labels)));
         let Some((label, outcome)) = found else { return false };
         let why = format!(
             "this cluster has no node with the label {label:?} ([missing_labels] in `troupe queue policy`)"
@@ -97,10 +101,10 @@ impl ApplyContext<'_> {
     }
 
     fn end_unplaced(&mut self, id: JobId, outcome: Outcome, why: &str) {
-        self.because(id, why);
+        self.record_reason(id, why);
         self.move_job(id, JobState::Finished(outcome));
-        if self.touched.last() != Some(&id.run) {
-            self.touched.push(id.run);
+        if self.runs_to_settle.last() != Some(&id.run) {
+            self.runs_to_settle.push(id.run);
         }
     }
 }

@@ -115,7 +115,7 @@ pub use variables::*;
 pub use verdicts::*;
 
 pub(crate) use context::{ApplyCommand, ApplyContext, ApplyResult};
-use context::{clipped, invalid, not_found, wrong_state};
+use context::{invalid, not_found, truncate_reason, wrong_state};
 
 use crate::{Change, ClusterState, Effect, Entry, Fence, LogIndex, Reply};
 
@@ -139,12 +139,18 @@ impl ClusterState {
     ) -> (Reply, Vec<Effect>) {
         self.now = self.now.max(entry.at);
         let (fence, by) = (Fence(index), *entry.by);
-        let mut context =
-            ApplyContext { state: self, fence, effects: Vec::new(), changes, touched: Vec::new(), by };
+        let mut context = ApplyContext {
+            state: self,
+            fence,
+            effects: Vec::new(),
+            changes,
+            runs_to_settle: Vec::new(),
+            token: by,
+        };
         context.forget_old_keys(KEYS_FORGOTTEN_PER_ENTRY);
-        let allowed = context.state.still_allows(entry);
+        let allowed = context.state.recheck_token(entry);
         let reply = allowed.and_then(|()| entry.command.apply(&mut context)).unwrap_or_else(Reply::Refused);
-        while let Some(run) = context.touched.pop() {
+        while let Some(run) = context.runs_to_settle.pop() {
             context.settle(run);
         }
         let effects = context.effects;

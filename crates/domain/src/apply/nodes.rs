@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::members::was_removed;
+use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
     Authority, BootId, Capacity, DeliveryState, Effect, JobId, Labels, Leave, Node, NodeChange, NodeId,
-    NodeName, Refusal, Release, Reply, Right, Timestamp, shared,
+    NodeName, Refusal, Release, Reply, Right, Timestamp, shared_str,
 };
 
 /// Registers a node. Proposed at every start, and again after the node was lost.
@@ -35,7 +35,7 @@ impl ApplyCommand for NodeFacts {
     /// Registers a node. A known node keeps its jobs, because it may have adopted their containers.
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         if context.state.removed.contains(&self.node) {
-            return Err(was_removed(self.node, "registering"));
+            return Err(removed_node_refusal(self.node, "registering"));
         }
         if let Some(owner) = context.state.member_of_name(&self.name).filter(|id| *id != self.node) {
             let (name, owner) = (self.name.to_string(), format!("node {owner}"));
@@ -70,7 +70,7 @@ impl ApplyCommand for NodeFacts {
         context.state.put_node(self.node, node);
         context.state.end_reservation_on(self.node);
         context.node_changed(self.node, NodeChange::Registered);
-        context.state.replace_second_nodes();
+        context.state.replace_log_followers();
         context.effects.push(Effect::WakeExpansion);
         Ok(Reply::Done)
     }
@@ -156,7 +156,7 @@ impl ApplyContext<'_> {
         for job in self.held_by(id) {
             self.lose_attempt(job, reason);
         }
-        self.state.replace_second_nodes();
+        self.state.replace_log_followers();
         let expanding =
             |state: &DeliveryState| matches!(state, DeliveryState::Expanding { node, .. } if *node == id);
         let deliveries: Vec<_> =
@@ -166,8 +166,8 @@ impl ApplyContext<'_> {
                 continue;
             };
             // The delivery keeps its place before later ones.
-            let not_before = if self.is_second() { delivery.accepted_at } else { self.state.now };
-            let state = DeliveryState::Pending { not_before, reason: shared(reason) };
+            let not_before = if self.has_release_0_2() { delivery.accepted_at } else { self.state.now };
+            let state = DeliveryState::Pending { not_before, reason: shared_str(reason) };
             self.state.deliveries.update(&id, |d| d.state = state);
             self.effects.push(Effect::WakeExpansion);
         }

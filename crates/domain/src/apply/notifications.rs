@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, clipped};
+use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
 use crate::limits::{MAX_FOLLOWING, MAX_NOTIFICATIONS, MAX_SERIES};
 use crate::{
     Authority, ClusterState, Effect, Event, EventKind, JobForm, LatestResult, Notification, NotificationId,
@@ -44,22 +44,22 @@ impl ApplyCommand for ReportNotification {
 impl ApplyContext<'_> {
     /// Queues a message for each rule that matches the finished run.
     pub(super) fn notify(&mut self, id: RunId, run: &Run, outcome: Outcome) {
-        let Some(repo) = run.repo.filter(|_| self.is_second()) else { return };
+        let Some(repo) = run.repo.filter(|_| self.has_release_0_2()) else { return };
         let Some(name) = self.state.repos.get(&repo).map(|repo| repo.name.clone()) else { return };
         let failed = outcome.is_failure();
         // A cancelled or skipped run says nothing about the code.
         if !failed && outcome != Outcome::Succeeded {
             return;
         }
-        let event = self.state.first_event(run);
+        let event = self.state.root_event(run);
         let before = self.state.record_result(repo, run, &event, failed);
-        if !failed && before != Before::Failure {
+        if !failed && before != PreviousResult::Failure {
             return;
         }
         let rules = self.state.rules.clone();
         let mut message = None;
-        for (rule, _) in rules.iter().filter(|(_, one)| one.rule.wants(&name, &event, failed)) {
-            let describe = || Arc::new(self.state.describe(id, run, &name, outcome, before));
+        for (rule, _) in rules.iter().filter(|(_, one)| one.rule.matches_run(&name, &event, failed)) {
+            let describe = || Arc::new(self.state.build_notification(id, run, &name, outcome, before));
             let message = Arc::clone(message.get_or_insert_with(describe));
             self.enqueue(NotificationId { rule: Arc::clone(rule), index: self.fence.0, run: id }, message);
         }
@@ -86,11 +86,11 @@ impl ApplyContext<'_> {
 
 /// What was known about a series when one of its runs finished.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Before {
+enum PreviousResult {
     NoFailure,
     Failure,
     /// The result of a later run.
-    Later,
+    Superseded,
 }
 
 impl ClusterState {
@@ -103,9 +103,9 @@ impl ClusterState {
         }
         self.rules.update(&id.rule, |record| match result {
             SendResult::Sent => record.last_sent_at = Some(self.now),
-            SendResult::Failed(why) => record.last_error = Some((self.now, clipped(why))),
+            SendResult::Failed(why) => record.last_error = Some((self.now, truncate_reason(why))),
             SendResult::GivenUp(why) => {
-                record.last_error = Some((self.now, clipped(why)));
+                record.last_error = Some((self.now, truncate_reason(why)));
                 record.dropped += 1;
             }
         });
@@ -113,19 +113,20 @@ impl ClusterState {
 
     /// The event at the start of a `workflow_run` chain. Later runs in the chain always have the default branch's
     /// ref, so they do not say what was built.
-    fn first_event(&self, run: &Run) -> Arc<Event> {
+    fn root_event(&self, run: &Run) -> Arc<Event> {
         let chain = std::iter::successors(Some(run), |run| self.runs.get(&run.event.cause?));
         Arc::clone(&chain.take(MAX_FOLLOWING + 1).last().unwrap_or(run).event)
     }
 
     /// Makes a run the latest of its series, unless a later one has finished first.
-    fn record_result(&mut self, repo: RepoId, run: &Run, event: &Event, failed: bool) -> Before {
+    fn record_result(&mut self, repo: RepoId, run: &Run, event: &Event, failed: bool) -> PreviousResult {
         // Such runs have the ref of the default branch, whichever pull request they are about.
         if event.concerns_pull_request() && !event.kind.is_of_pull_request() {
-            return Before::NoFailure;
+            return PreviousResult::NoFailure;
         }
-        let cron = short(if event.kind == EventKind::Schedule { &event.title } else { "" });
-        let series = Series { repo, path: short(&run.path), git_ref: short(&event.git_ref), cron };
+        let cron = truncate_field(if event.kind == EventKind::Schedule { &event.title } else { "" });
+        let series =
+            Series { repo, path: truncate_field(&run.path), git_ref: truncate_field(&event.git_ref), cron };
         let known = self.latest_results.get(&series).copied();
         let accepted = match known {
             // A rerun may outlive the record of its delivery.
@@ -133,16 +134,22 @@ impl ClusterState {
             _ => run.delivery.and_then(|id| self.deliveries.get(&id)).map_or(0, |one| *one.accepted),
         };
         match known {
-            Some(known) if (known.accepted, known.number) > (accepted, run.number) => return Before::Later,
+            Some(known) if (known.accepted, known.number) > (accepted, run.number) => {
+                return PreviousResult::Superseded;
+            }
             Some(_) => {}
-            None => self.make_room_for_series(repo),
+            None => self.evict_oldest_series(repo),
         }
         let latest = LatestResult { failed, delivery: run.delivery, accepted, number: run.number };
         self.latest_results.insert(series, latest);
-        if known.is_some_and(|known| known.failed) { Before::Failure } else { Before::NoFailure }
+        if known.is_some_and(|known| known.failed) {
+            PreviousResult::Failure
+        } else {
+            PreviousResult::NoFailure
+        }
     }
 
-    fn make_room_for_series(&mut self, repo: RepoId) {
+    fn evict_oldest_series(&mut self, repo: RepoId) {
         if self.results_of(repo).count() < MAX_SERIES {
             return;
         }
@@ -157,40 +164,43 @@ impl ClusterState {
         self.latest_results.range(first..).take_while(move |(series, _)| series.repo == repo)
     }
 
-    fn describe(
+    fn build_notification(
         &self,
         id: RunId,
         run: &Run,
         repo: &RepoName,
         outcome: Outcome,
-        before: Before,
+        before: PreviousResult,
     ) -> Notification {
         let failed = self.jobs_of(id).filter(|(_, job)| {
             !matches!(job.form, JobForm::Group { .. }) && job.result().is_some_and(Outcome::is_failure)
         });
-        let (event, sender) = (self.first_event(run), run.rerun_by.as_deref().unwrap_or(&run.event.sender));
+        let (event, sender) = (self.root_event(run), run.rerun_by.as_deref().unwrap_or(&run.event.sender));
         let token = self.token_of_sender(sender);
         Notification {
             at: self.now,
             outcome,
-            outdated: before == Before::Later,
+            outdated: before == PreviousResult::Superseded,
             repo: repo.clone(),
             number: run.number,
-            workflow: short(if run.name.is_empty() { &run.path } else { &run.name }),
-            path: short(&run.path),
-            title: short(if run.title.is_empty() { &run.event.title } else { &run.title }),
+            workflow: truncate_field(if run.name.is_empty() { &run.path } else { &run.name }),
+            path: truncate_field(&run.path),
+            title: truncate_field(if run.title.is_empty() { &run.event.title } else { &run.title }),
             event: run.event.kind,
-            git_ref: short(&event.git_ref),
-            commit: short(&event.commit),
-            sender: token.map_or_else(|| short(sender), |token| format!("token:{}", token.name)),
-            error: run.error.as_deref().map(|error| clipped(error).to_string()),
-            failed_jobs: failed.take(MAX_NAMED_JOBS).map(|(id, job)| (id.index, short(&job.name))).collect(),
+            git_ref: truncate_field(&event.git_ref),
+            commit: truncate_field(&event.commit),
+            sender: token.map_or_else(|| truncate_field(sender), |token| format!("token:{}", token.name)),
+            error: run.error.as_deref().map(|error| truncate_reason(error).to_string()),
+            failed_jobs: failed
+                .take(MAX_NAMED_JOBS)
+                .map(|(id, job)| (id.index, truncate_field(&job.name)))
+                .collect(),
         }
     }
 }
 
 impl Rule {
-    fn wants(&self, repo: &RepoName, event: &Event, failed: bool) -> bool {
+    fn matches_run(&self, repo: &RepoName, event: &Event, failed: bool) -> bool {
         let git_ref = if event.base_ref.is_empty() { &event.git_ref } else { &event.base_ref };
         let wants_outcome = if failed { self.on_failure } else { self.on_recovery };
         wants_outcome
@@ -200,7 +210,7 @@ impl Rule {
     }
 }
 
-fn short(text: &str) -> String {
+fn truncate_field(text: &str) -> String {
     text.chars().take(255).collect()
 }
 

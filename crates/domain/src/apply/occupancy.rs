@@ -10,7 +10,7 @@ impl ClusterState {
     pub(super) fn occupy(&mut self, id: JobId, job: &Job, tenant: &Tenant) {
         self.assign_devices(id, job);
         self.held.insert((job.node, id), ());
-        self.tally.count_room(Sign::Plus, id, job);
+        self.tally.count_resources(Sign::Plus, id, job);
         self.update_account(&tenant.share);
         self.count_active(Sign::Plus, tenant, job);
         let metered =
@@ -21,8 +21,8 @@ impl ClusterState {
     }
 
     /// Gives back a job's room and devices. It still counts towards its limits.
-    pub(super) fn free_room(&mut self, id: JobId, job: &Job) {
-        self.tally.count_room(Sign::Minus, id, job);
+    pub(super) fn release_resources(&mut self, id: JobId, job: &Job) {
+        self.tally.count_resources(Sign::Minus, id, job);
         self.devices.remove(&id);
     }
 
@@ -30,7 +30,7 @@ impl ClusterState {
         self.held.remove(&(job.node, id));
         self.preempted.remove(&id);
         if self.copying.remove(&id).is_none() {
-            self.free_room(id, job);
+            self.release_resources(id, job);
         }
         let tenant = self.tenant(self.repo_of(id.run));
         self.update_account(&tenant.share);

@@ -1,12 +1,16 @@
 //! Applies the limits on open jobs to the runs of deliveries. A forge does not retry, so room is made where possible.
 
 use super::ApplyContext;
-use super::runs::Origin;
+use super::runs::RunOrigin;
 use crate::{ClusterState, NewRun, Refusal, RepoId, Scope};
 
 impl ApplyContext<'_> {
     /// Changes nothing if the run does not fit.
-    pub(super) fn create_within_limits(&mut self, run: &NewRun, origin: Origin<'_>) -> Result<(), Refusal> {
+    pub(super) fn create_within_limits(
+        &mut self,
+        run: &NewRun,
+        origin: RunOrigin<'_>,
+    ) -> Result<(), Refusal> {
         let repo = origin.repo;
         let Err(refusal) = self.state.check_open_limits(repo, run.jobs.len()) else {
             self.create_run(run, origin);
@@ -14,7 +18,7 @@ impl ApplyContext<'_> {
         };
         // The run may skip jobs, or cancel an older run. Only creating it shows how many jobs stay open.
         let before = self.state.clone();
-        let (effects, changes, touched) = (self.effects.len(), self.changes.len(), self.touched.len());
+        let (effects, changes, touched) = (self.effects.len(), self.changes.len(), self.runs_to_settle.len());
         self.create_run(run, origin);
         if !self.state.unapproved.contains(&run.id) {
             self.displace_unapproved(repo);
@@ -25,7 +29,7 @@ impl ApplyContext<'_> {
         *self.state = before;
         self.effects.truncate(effects);
         self.changes.truncate(changes);
-        self.touched.truncate(touched);
+        self.runs_to_settle.truncate(touched);
         Err(refusal)
     }
 
@@ -41,7 +45,7 @@ impl ApplyContext<'_> {
                 .any(|(scope, _)| overfull.contains(scope))
             {
                 self.cancel_jobs(*id, true, "it was not approved, and the limit on open jobs was reached");
-                self.touched.push(*id);
+                self.runs_to_settle.push(*id);
             }
         }
     }

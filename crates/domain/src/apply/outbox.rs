@@ -84,7 +84,7 @@ impl ApplyCommand for JobStatusSent {
 
 impl ApplyContext<'_> {
     /// Puts the job's commit status in the outbox, if its repository reports statuses for jobs.
-    pub(super) fn notice_job(&mut self, id: JobId) {
+    pub(super) fn queue_job_status(&mut self, id: JobId) {
         let repo = self.state.repo_of(id.run).and_then(|repo| self.state.repos.get(&repo));
         if repo.is_some_and(|repo| repo.checks.has_job_statuses && repo.access.status.is_some()) {
             self.state.job_outbox.insert(id, self.fence);
@@ -96,7 +96,7 @@ impl ApplyContext<'_> {
 
     /// Puts the run's commit status in the outbox, if its repository reports statuses. Replaces an older
     /// status of the run.
-    pub(super) fn notice(&mut self, run: RunId, outcome: Option<Outcome>) {
+    pub(super) fn queue_run_status(&mut self, run: RunId, outcome: Option<Outcome>) {
         let repo = self.state.runs.get(&run).and_then(|run| self.state.repos.get(&run.repo?));
         if repo.is_some_and(|repo| repo.access.status.is_some()) {
             self.state.outbox.insert(run, Notice { run, outcome, at: self.state.now, fence: self.fence });

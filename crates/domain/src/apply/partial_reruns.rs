@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::rerun_plan::{Fate, RerunScope};
+use super::rerun_plan::{RerunAction, RerunScope};
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{AttemptId, Authority, ClusterState, FirstRun, Job, JobChange, JobId, Right, RunId, Table};
 
@@ -36,14 +36,14 @@ impl ApplyCommand for RerunJobs {
 
 impl ApplyContext<'_> {
     /// Gives a rerun the id and number that the jobs of the original run saw.
-    pub(super) fn continue_run(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>) {
+    pub(super) fn link_to_first_run(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>) {
         let own = || {
             let number = self.state.runs.get(&of)?.number_of_workflow();
             Some(FirstRun { id: of, number, attempts: 0, full_rerun: None.into() })
         };
         let Some(first) = self.state.first_runs.get(&of).copied().or_else(own) else { return };
         let mut attempts = self.state.last_run_attempt(of);
-        if self.is_third() {
+        if self.has_release_0_3() {
             // `of` may have been repeated before.
             let others = self.state.first_runs.iter().filter(|(_, other)| other.id == first.id);
             attempts = others.map(|(run, _)| self.state.last_run_attempt(*run)).fold(attempts, u32::max);
@@ -53,11 +53,11 @@ impl ApplyContext<'_> {
     }
 
     /// Adds a job to a rerun. A reused job gets the results of the job `old`.
-    pub(super) fn add_job_again(&mut self, id: JobId, new: Job, old: JobId, fate: Fate) {
-        if fate != Fate::Fresh {
+    pub(super) fn add_rerun_job(&mut self, id: JobId, new: Job, old: JobId, action: RerunAction) {
+        if action != RerunAction::Fresh {
             copy(&mut self.state.once_undecided, old, id);
         }
-        let Some(was) = self.state.jobs.get(&old).filter(|_| fate == Fate::Reused) else {
+        let Some(was) = self.state.jobs.get(&old).filter(|_| action == RerunAction::Reused) else {
             return self.add_job(id, new, JobChange::State);
         };
         let job = Job { kind: new.kind, ..was.clone() };
@@ -70,7 +70,7 @@ impl ApplyContext<'_> {
         copy(&mut state.reasons, old, id);
         copy(&mut state.reviews, old, id);
         state.reused.insert(id, state.reused.get(&old).copied().unwrap_or(old));
-        state.close_job_of(id.run);
+        state.count_finished_job(id.run);
         self.add_job(id, job, JobChange::Reused);
     }
 }

@@ -24,13 +24,13 @@ impl ApplyCommand for PauseRun {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { run: id, ref sender } = *self;
-        context.open_run(id, "pausing it")?;
+        context.check_run_is_open(id, "pausing it")?;
         if !context.state.paused_runs.contains(&id) {
             let pause = Pause { at: context.state.now, sender: sender.to_owned() };
             context.state.paused_runs.insert(id, pause);
             context.run_changed(id, RunChange::Paused);
             context.hold_queued(id);
-            context.tell_attempts(id, true);
+            context.emit_pause_effects(id, true);
         }
         Ok(Reply::Done)
     }
@@ -49,18 +49,18 @@ impl ApplyCommand for ResumeRun {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let id = self.run;
-        context.open_run(id, "resuming it")?;
+        context.check_run_is_open(id, "resuming it")?;
         if context.state.paused_runs.remove(&id).is_some() {
             context.run_changed(id, RunChange::Resumed);
             context.settle(id);
-            context.tell_attempts(id, false);
+            context.emit_pause_effects(id, false);
         }
         Ok(Reply::Done)
     }
 }
 
 impl ApplyContext<'_> {
-    fn open_run(&self, id: RunId, wanted: &str) -> Result<(), Refusal> {
+    fn check_run_is_open(&self, id: RunId, wanted: &str) -> Result<(), Refusal> {
         let run = self.state.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_some() {
             return Err(wrong_state(format!("run {id}"), "finished", wanted));
@@ -78,7 +78,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn tell_attempts(&mut self, run: RunId, pause: bool) {
+    fn emit_pause_effects(&mut self, run: RunId, pause: bool) {
         let jobs = self.state.runs.get(&run).map_or(0, |run| run.jobs);
         for index in 0..jobs {
             let id = JobId { run, index };

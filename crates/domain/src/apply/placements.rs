@@ -5,10 +5,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
-use crate::queue::{Amount, Host, Mismatch, Planned, Tenant};
+use crate::queue::{Amount, Mismatch, NodeProfile, PlannedUsage, Tenant};
 use crate::{
     Attempt, AttemptId, Authority, Effect, Fence, JobChange, JobId, JobState, NodeId, Outcome, Refusal,
-    Reply, Timestamp, limits, shared,
+    Reply, Timestamp, limits, shared_str,
 };
 
 /// Places the jobs of a plan. Each placement is verified again. The entry's index becomes the fence of
@@ -110,13 +110,14 @@ impl ApplyContext<'_> {
         }
         let unfit = |why: String| Refusal::NodeUnfit { node: placement.node, why };
         let node = self.state.nodes.get(&placement.node).ok_or_else(|| unfit("it is unknown".to_owned()))?;
-        let (host, wanted) = (Host::of(self.state, placement.node, node), Amount::of(job));
+        let (host, wanted) =
+            (NodeProfile::from_state(self.state, placement.node, node), Amount::required_by(job));
         let full =
             || host.total.minus(self.state.tally.used(placement.node)).shortage(&wanted).map(Mismatch::Full);
         if let Some(why) = host.mismatch(job, &wanted).or_else(full) {
             return Err(unfit(why.to_string()));
         }
-        match self.state.reached_limit(tenant, &job.labels, &Planned::default(), self.state.now) {
+        match self.state.reached_limit(tenant, &job.labels, &PlannedUsage::default(), self.state.now) {
             Some(limit) => Err(invalid("placement", format!("the limit of {limit} is reached"))),
             None => Ok(()),
         }
@@ -139,7 +140,7 @@ impl ApplyContext<'_> {
         };
         self.state.dequeue(&key);
         self.state.occupy(placement.job, &job, tenant);
-        self.changed(job.change(placement.job, JobChange::State));
+        self.record_change(job.to_change(placement.job, JobChange::State));
         let attempt = AttemptId { job: placement.job, number: placement.number };
         let record = Attempt {
             node,
@@ -148,7 +149,7 @@ impl ApplyContext<'_> {
             started_at: Timestamp(0),
             finished_at: Timestamp(0),
             outcome: None,
-            reason: shared(""),
+            reason: shared_str(""),
             steps: Arc::default(),
             artifacts: Arc::default(),
             log_bytes: 0,
@@ -156,7 +157,7 @@ impl ApplyContext<'_> {
         };
         self.state.attempts.insert(attempt, record);
         if self.state.keeps_copies() {
-            self.state.open_logs.insert(attempt, self.state.second_node(node));
+            self.state.open_logs.insert(attempt, self.state.log_follower(node));
         }
         self.effects.push(Effect::StartAttempt { node, attempt, fence });
     }

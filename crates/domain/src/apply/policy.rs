@@ -29,7 +29,7 @@ impl ApplyCommand for PutPolicy {
         let state = &mut *context.state;
         if *state.policy() != *self.policy {
             state.stored_policy.insert((), Arc::clone(&self.policy));
-            state.scopes_changed();
+            state.refresh_scopes();
             context.end_queued_without_labels();
         }
         Ok(Reply::Done)
@@ -38,9 +38,9 @@ impl ApplyCommand for PutPolicy {
 
 impl ClusterState {
     /// Rebuilds the counters, and drops the history of shares and rates that no longer exist.
-    pub(super) fn scopes_changed(&mut self) {
+    pub(super) fn refresh_scopes(&mut self) {
         for (share, _) in self.accounts.clone().iter() {
-            if self.exists(share) {
+            if self.scope_exists(share) {
                 self.update_account(share);
             } else {
                 self.accounts.remove(share);
@@ -48,17 +48,17 @@ impl ClusterState {
         }
         for (key @ (meter, _), _) in self.metered.clone().iter() {
             if self.rate_limit(meter).is_none()
-                || matches!(meter, Meter::Starts(scope) if !self.exists(scope))
+                || matches!(meter, Meter::Starts(scope) if !self.scope_exists(scope))
             {
                 self.metered.remove(key);
             }
         }
         // The new limits may block jobs with reservations, whose capacity would then stay unused.
         self.reservations = Table::default();
-        self.regroup();
+        self.recount_scopes();
     }
 
-    fn exists(&self, scope: &Scope) -> bool {
+    fn scope_exists(&self, scope: &Scope) -> bool {
         match scope {
             Scope::Group(name) => self.policy().groups.contains_key(name),
             Scope::Repo(Some(repo)) => self.repos.contains(repo) || self.tally.of(scope).open > 0,

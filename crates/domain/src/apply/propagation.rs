@@ -22,7 +22,7 @@ impl ClusterState {
     /// The first of these jobs whose state depends on other jobs. Reads them leaf by leaf, because a run may have hundreds.
     fn next_unsettled(&self, run: RunId, mut indices: Range<u16>) -> Option<JobId> {
         while !indices.is_empty() {
-            let leaf = self.jobs.some_from(&JobId { run, index: indices.start });
+            let leaf = self.jobs.leaf_from(&JobId { run, index: indices.start });
             let jobs = &leaf[..leaf.len().min(indices.len())];
             let can_move =
                 |job: &Job| matches!(job.state, JobState::Waiting(_) | JobState::Held | JobState::Open);
@@ -36,7 +36,7 @@ impl ClusterState {
 
     /// Whether a job starts, given how the jobs before it ended.
     pub(super) fn condition_holds(&self, id: JobId, job: &Job) -> bool {
-        starts(
+        is_condition_met(
             job.condition,
             self.ancestors(id.run, job).into_iter().filter_map(|id| self.jobs.get(&id)?.result()),
         )
@@ -58,7 +58,7 @@ impl ClusterState {
 
 impl ApplyContext<'_> {
     /// Begins, decides or skips a job whose needs are all finished.
-    pub(super) fn ready(&mut self, id: JobId) {
+    pub(super) fn start_or_skip(&mut self, id: JobId) {
         let Some(job) = self.state.jobs.get(&id) else { return };
         if job.form == JobForm::Undecided {
             self.move_job(id, JobState::Deciding);
@@ -104,7 +104,7 @@ impl ApplyContext<'_> {
                 }
                 let open = self.state.open_needs(id, job);
                 if open == 0 {
-                    self.ready(id);
+                    self.start_or_skip(id);
                 } else if open != before {
                     self.move_job(id, JobState::Waiting(open));
                 }
@@ -139,7 +139,7 @@ impl ApplyContext<'_> {
         }
         let results: Option<Vec<_>> = members.iter().map(|(id, _)| self.result(*id)).collect();
         let Some(results) = results else { return false };
-        self.move_job(id, JobState::Finished(worst(results.into_iter())));
+        self.move_job(id, JobState::Finished(worst_outcome(results.into_iter())));
         true
     }
 
@@ -149,7 +149,7 @@ impl ApplyContext<'_> {
         // The outcome of a group already includes its members.
         let of_all = self.state.jobs_of(id).filter(|(_, job)| job.group.is_none());
         let outcomes: Vec<_> = of_all.filter_map(|(_, job)| job.result()).collect();
-        let outcome = if run.error.is_some() { Outcome::Failed } else { worst(outcomes.into_iter()) };
+        let outcome = if run.error.is_some() { Outcome::Failed } else { worst_outcome(outcomes.into_iter()) };
         let now = self.state.now;
         self.state.runs.update(&id, |run| {
             run.outcome = Some(outcome);
@@ -157,12 +157,12 @@ impl ApplyContext<'_> {
         });
         self.state.paused_runs.remove(&id);
         self.state.unapproved.remove(&id);
-        self.changed(Changed::Run { run: id, repo: run.repo, how: RunChange::Finished(outcome) });
+        self.record_change(Changed::Run { run: id, repo: run.repo, how: RunChange::Finished(outcome) });
         self.notify(id, &run, outcome);
-        self.notice(id, Some(outcome));
-        self.follow(id, Some(outcome));
+        self.queue_run_status(id, Some(outcome));
+        self.trigger_workflow_runs(id, Some(outcome));
         if let Some(of) = &run.concurrency {
-            self.leave(Claimant { run: id, job: None }, of);
+            self.leave_group(Claimant { run: id, job: None }, of);
         }
     }
 
@@ -173,7 +173,7 @@ impl ApplyContext<'_> {
 }
 
 /// The worst outcome. From worst to best: failed, timed out, lost, cancelled, succeeded, skipped.
-fn worst(outcomes: impl Iterator<Item = Outcome>) -> Outcome {
+fn worst_outcome(outcomes: impl Iterator<Item = Outcome>) -> Outcome {
     let badness = |outcome: &Outcome| match outcome {
         Outcome::Skipped => 0,
         Outcome::Succeeded => 1,
@@ -187,7 +187,7 @@ fn worst(outcomes: impl Iterator<Item = Outcome>) -> Outcome {
 
 /// Whether a job with this condition starts, given how its ancestors ended. Like GitHub's status functions,
 /// this considers all ancestors, not only the direct ones.
-fn starts(condition: Condition, mut ancestors: impl Iterator<Item = Outcome>) -> bool {
+fn is_condition_met(condition: Condition, mut ancestors: impl Iterator<Item = Outcome>) -> bool {
     match condition {
         Condition::Always => true,
         Condition::Never => false,
@@ -215,7 +215,7 @@ mod tests {
             (&[Failed, Skipped], false, true),
         ];
         for (ancestors, success, failure) in cases {
-            let holds = |condition| starts(condition, ancestors.iter().copied());
+            let holds = |condition| is_condition_met(condition, ancestors.iter().copied());
             assert_eq!(holds(Condition::Success), success, "success() after {ancestors:?}");
             assert_eq!(holds(Condition::Failure), failure, "failure() after {ancestors:?}");
             assert!(holds(Condition::Always), "always() after {ancestors:?}");

@@ -23,8 +23,8 @@ impl ApplyCommand for RaiseRelease {
         match state.next_release() {
             Some(next) if state.release < self.to && self.to <= next => {
                 if std::mem::replace(&mut state.release, self.to) < Release::SECOND {
-                    state.begin_counts();
-                    state.begin_copies();
+                    state.start_workflow_run_numbers();
+                    state.index_existing_blobs();
                 }
                 Ok(Reply::Done)
             }

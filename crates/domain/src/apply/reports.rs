@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid, not_found, wrong_state};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::{
     Annotation, Artifact, AttemptId, Authority, Fence, JobChange, JobState, NodeId, Outcome, Refusal, Reply,
     StepResult, Timestamp, limits, planted_bugs, shared_list,
@@ -86,9 +86,9 @@ impl ApplyContext<'_> {
             return Err(Refusal::StaleFence { given: report.fence, present });
         }
         match job.state {
-            JobState::Placed | JobState::Running => self.progress(report),
-            JobState::Finished(_) if !planted_bugs::again() => self.repeated(report),
-            JobState::Finished(_) => self.progress(report),
+            JobState::Placed | JobState::Running => self.apply_progress(report),
+            JobState::Finished(_) if !planted_bugs::again() => self.check_duplicate_report(report),
+            JobState::Finished(_) => self.apply_progress(report),
             other => Err(wrong_state(format!("job {id}"), other.as_str(), "reporting about it")),
         }
     }
@@ -105,7 +105,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn progress(&mut self, report: &AttemptReport) -> ApplyResult {
+    fn apply_progress(&mut self, report: &AttemptReport) -> ApplyResult {
         let id = report.attempt.job;
         match &report.what {
             Progress::Started { at } => {
@@ -130,7 +130,7 @@ impl ApplyContext<'_> {
                 if *outcome == Outcome::Skipped {
                     return Err(invalid("outcome", "an attempt cannot be skipped"));
                 }
-                self.started_with(report, steps);
+                self.backfill_start_time(report, steps);
                 for file in artifacts {
                     self.state.use_blob(file.blob(), report.node);
                 }
@@ -142,7 +142,7 @@ impl ApplyContext<'_> {
                 });
                 if *outcome == Outcome::Lost {
                     self.lose_attempt(id, reason);
-                } else if self.requeue_preempted(id, *outcome) || self.try_again(id, *outcome, reason) {
+                } else if self.requeue_preempted(id, *outcome) || self.schedule_retry(id, *outcome, reason) {
                     self.settle(id.run);
                 } else {
                     self.end_attempt(id, *outcome, reason);
@@ -159,7 +159,7 @@ impl ApplyContext<'_> {
 
     /// Takes a missing start time from the first step. The end of a short job may arrive before its start, or
     /// instead of it.
-    fn started_with(&mut self, report: &AttemptReport, steps: &[StepResult]) {
+    fn backfill_start_time(&mut self, report: &AttemptReport, steps: &[StepResult]) {
         let id = report.attempt.job;
         let first = steps.iter().map(|step| step.started_at).find(|at| at.0 > 0);
         let is_missing = self.state.jobs.get(&id).is_some_and(|job| job.started_at.0 == 0);
@@ -170,11 +170,11 @@ impl ApplyContext<'_> {
     }
 
     /// A duplicate of the final report succeeds. Any other report is stale.
-    fn repeated(&self, report: &AttemptReport) -> ApplyResult {
+    fn check_duplicate_report(&self, report: &AttemptReport) -> ApplyResult {
         let attempt = self.state.attempts.get(&report.attempt);
         match (&report.what, attempt) {
             (Progress::Finished { outcome, reason, .. }, Some(attempt))
-                if attempt.outcome == Some(*outcome) && attempt.reason == clipped(reason) =>
+                if attempt.outcome == Some(*outcome) && attempt.reason == truncate_reason(reason) =>
             {
                 Ok(Reply::Done)
             }

@@ -175,10 +175,10 @@ impl ApplyContext<'_> {
         let next_number = before.map_or(new.next_number, |repo| repo.next_number);
         let created_at = before.map_or(new.created_at, |repo| repo.created_at);
         let moved = !renamed && before.is_some_and(|repo| !is_same_source(&repo.clone_url, &new.clone_url));
-        if moved && self.is_third() {
+        if moved && self.has_release_0_3() {
             return self.replace_repo(target, id, new);
         }
-        if moved && self.is_second() {
+        if moved && self.has_release_0_2() {
             // Otherwise anyone who can push to the new source could read the secrets.
             self.forget_secrets(target);
             self.forget_environment_secrets(target, None);
@@ -188,7 +188,7 @@ impl ApplyContext<'_> {
         self.state.repo_names.insert(new.name.clone(), target);
         self.state.repos.insert(target, Repo { next_number, created_at, ..new });
         if existing.is_none() && self.state.is_counted(target) {
-            self.state.regroup();
+            self.state.recount_scopes();
         }
         Ok(Reply::Repo { id: target, existed: existing.is_some() })
     }
@@ -203,14 +203,14 @@ impl ApplyContext<'_> {
         self.remove_repo(old)?;
         self.put_repo(id, new, None, false)?;
         for environment in environments {
-            self.state.environments.insert(environments::key(id, &environment.name), environment);
+            self.state.environments.insert(environments::environment_key(id, &environment.name), environment);
         }
         Ok(Reply::Repo { id, existed: true })
     }
 
     pub(super) fn remove_repo(&mut self, id: RepoId) -> ApplyResult {
         let repo = self.state.repos.remove(&id).ok_or_else(|| not_found("repository", id))?;
-        self.state.scopes_changed();
+        self.state.refresh_scopes();
         self.cancel_unreviewed(id);
         self.state.repo_names.remove(&repo.name);
         self.state.triggers.remove(&id);
@@ -219,7 +219,7 @@ impl ApplyContext<'_> {
         self.forget_secrets(id);
         self.forget_variables(id);
         self.forget_environments(id);
-        self.forget_counts(id);
+        self.forget_workflow_run_numbers(id);
         self.forget_results(id);
         self.remove_caches(id, "", "")
     }
@@ -227,7 +227,7 @@ impl ApplyContext<'_> {
 
 /// Whether two clone URLs lead to the same repository, regardless of protocol and user.
 pub fn is_same_source(one: &str, other: &str) -> bool {
-    let (one, other) = (RepoLocation::of(one), RepoLocation::of(other));
+    let (one, other) = (RepoLocation::from_url(one), RepoLocation::from_url(other));
     let is_same = |web: &RepoLocation, ssh: &RepoLocation| {
         web.is_web && !ssh.is_web && web.path_after_scm() == Some(&ssh.path)
     };
@@ -242,7 +242,7 @@ struct RepoLocation {
 }
 
 impl RepoLocation {
-    fn of(url: &str) -> Self {
+    fn from_url(url: &str) -> Self {
         let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let host = authority.rsplit('@').next().unwrap_or(authority);

@@ -6,7 +6,7 @@ use super::ApplyContext;
 use crate::{DeliveryId, KeyRecord, KeyTarget, Refusal, Reply, limits};
 
 impl ApplyContext<'_> {
-    pub(super) fn known_delivery(&self, key: &Arc<str>) -> Option<(DeliveryId, [u8; 32])> {
+    pub(super) fn find_delivery_by_key(&self, key: &Arc<str>) -> Option<(DeliveryId, [u8; 32])> {
         match self.state.keys.get(key)? {
             KeyRecord { target: KeyTarget::Delivery(id), digest, .. } => Some((*id, *digest)),
             _ => None,
@@ -15,7 +15,7 @@ impl ApplyContext<'_> {
 
     /// The reply to a repeated request, if a request with this key created a run. Refused if that was another
     /// request.
-    pub(super) fn known_run(
+    pub(super) fn find_run_by_key(
         &self,
         stored: &Arc<str>,
         key: &str,
@@ -58,7 +58,7 @@ impl ApplyContext<'_> {
             let key = self.state.keys.remove(&age.1);
             self.state.key_ages.remove(&age);
             if let Some(KeyRecord { target: KeyTarget::Delivery(id), .. }) = key {
-                self.forget_without_runs(id);
+                self.forget_delivery_without_runs(id);
             }
         }
     }

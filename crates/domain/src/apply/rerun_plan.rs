@@ -18,7 +18,7 @@ pub enum RerunScope {
 
 /// What becomes of a job in the new run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum RerunAction {
     Reused,
     /// Starts from the beginning. A job that was undecided is decided again.
     Fresh,
@@ -33,19 +33,20 @@ impl ClusterState {
     /// apply. Refuses what [`crate::RerunJobs`] would refuse.
     pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Refusal> {
         let all = self.jobs_of(run).zip(self.plan_rerun(run, scope)?);
-        let again = all
-            .filter(|((_, job), fate)| *fate != Fate::Reused && !matches!(job.form, JobForm::Group { .. }));
+        let again = all.filter(|((_, job), action)| {
+            *action != RerunAction::Reused && !matches!(job.form, JobForm::Group { .. })
+        });
         Ok(again.map(|((id, _), _)| id).collect())
     }
 
     /// What the rerun does with each job, by index.
-    pub(super) fn plan_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<Fate>, Refusal> {
-        if self.repeatable(run)?.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
+    pub(super) fn plan_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<RerunAction>, Refusal> {
+        if self.check_rerunnable(run)?.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
             return Err(wrong_state(format!("run {run}"), "of a removed repository", "a partial rerun"));
         }
         let mut fresh = match scope {
             RerunScope::Failed => self.failed_jobs(run)?,
-            RerunScope::Job(index) => BTreeSet::from([self.startable(JobId { run, index })?]),
+            RerunScope::Job(index) => BTreeSet::from([self.check_startable(JobId { run, index })?]),
         };
         let jobs: Vec<_> = self.jobs_of(run).collect();
         let mut changing = BTreeSet::new();
@@ -65,13 +66,13 @@ impl ClusterState {
             }
         }
         let is_decided_again = |id: JobId| fresh.contains(&id.index) && self.once_undecided.contains(&id);
-        let fate = |id: JobId| match (fresh.contains(&id.index), changing.contains(&id.index)) {
-            (true, _) if self.with_groups(id).skip(1).any(is_decided_again) => Fate::Dropped,
-            (true, _) => Fate::Fresh,
-            (false, true) => Fate::Reopened,
-            (false, false) => Fate::Reused,
+        let action = |id: JobId| match (fresh.contains(&id.index), changing.contains(&id.index)) {
+            (true, _) if self.with_groups(id).skip(1).any(is_decided_again) => RerunAction::Dropped,
+            (true, _) => RerunAction::Fresh,
+            (false, true) => RerunAction::Reopened,
+            (false, false) => RerunAction::Reused,
         };
-        Ok(jobs.iter().map(|(id, _)| fate(*id)).collect())
+        Ok(jobs.iter().map(|(id, _)| action(*id)).collect())
     }
 
     /// The jobs that did not succeed. Includes a group only if none of its members failed.
@@ -91,7 +92,7 @@ impl ClusterState {
     }
 
     /// Returns the index of a job, unless the new run would only skip it.
-    fn startable(&self, id: JobId) -> Result<u16, Refusal> {
+    fn check_startable(&self, id: JobId) -> Result<u16, Refusal> {
         let job = self.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
         let may_start = |id| {
             self.jobs

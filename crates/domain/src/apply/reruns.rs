@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::rerun_plan::{Fate, RerunScope};
-use super::runs::{Origin, Repeats};
+use super::rerun_plan::{RerunAction, RerunScope};
+use super::runs::{RerunSource, RunOrigin};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
     Added, Authority, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal,
@@ -38,7 +38,7 @@ impl ApplyCommand for Rerun {
 
 impl ClusterState {
     /// The record of a run that can be run again.
-    pub(super) fn repeatable(&self, id: RunId) -> Result<&Run, Refusal> {
+    pub(super) fn check_rerunnable(&self, id: RunId) -> Result<&Run, Refusal> {
         let run = self.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_none() || run.jobs == 0 {
             let state = if run.jobs == 0 { "without jobs (push again)" } else { "not finished" };
@@ -81,7 +81,7 @@ impl ApplyContext<'_> {
         };
         digest[16..20].copy_from_slice(&chosen.to_be_bytes());
         let stored: Arc<str> = format!("rerun:{key}").into();
-        if let Some(reply) = self.known_run(&stored, key, digest)? {
+        if let Some(reply) = self.find_run_by_key(&stored, key, digest)? {
             return Ok(reply);
         }
         let made = self.rerun(id, of, scope, sender)?;
@@ -90,21 +90,24 @@ impl ApplyContext<'_> {
     }
 
     fn rerun(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>, sender: &str) -> ApplyResult {
-        let old = self.state.repeatable(of)?.clone();
-        let fates = match scope {
+        let old = self.state.check_rerunnable(of)?.clone();
+        let actions = match scope {
             Some(scope) => self.state.plan_rerun(of, scope)?,
-            None => vec![Fate::Fresh; usize::from(old.declared)],
+            None => vec![RerunAction::Fresh; usize::from(old.declared)],
         };
         if self.state.runs.contains(&id) {
             return Err(Refusal::AlreadyDone { what: format!("making the run {id}") });
         }
         let repo = old.repo.filter(|repo| self.state.repos.contains(repo));
-        let kept = self.state.jobs_of(of).map(|(id, _)| id).zip(fates);
-        let kept: Vec<_> = kept.filter(|(_, fate)| *fate != Fate::Dropped).collect();
-        self.state.check_open_limits(repo, kept.iter().filter(|(_, fate)| *fate != Fate::Reused).count())?;
-        let (jobs, specs) = self.jobs_again(&kept);
+        let kept = self.state.jobs_of(of).map(|(id, _)| id).zip(actions);
+        let kept: Vec<_> = kept.filter(|(_, action)| *action != RerunAction::Dropped).collect();
+        self.state.check_open_limits(
+            repo,
+            kept.iter().filter(|(_, action)| *action != RerunAction::Reused).count(),
+        )?;
+        let (jobs, specs) = self.copy_job_definitions(&kept);
         if scope.is_some() || *old.is_like_github {
-            self.continue_run(id, of, scope);
+            self.link_to_first_run(id, of, scope);
         }
         let run = NewRun {
             id,
@@ -119,19 +122,22 @@ impl ApplyContext<'_> {
             actions: self.state.actions.get(&of).map(|all| all.to_vec()).unwrap_or_default().into(),
         };
         let number = self.take_number(repo);
-        let repeats = Repeats { run: of, sender, declared: old.declared, jobs: &kept };
+        let repeats = RerunSource { run: of, sender, declared: old.declared, jobs: &kept };
         let (rerun_of, event) = (Some(repeats), Arc::clone(&old.event));
-        self.create_run(&run, Origin { repo, number, delivery: old.delivery, rerun_of, event, by: self.by });
+        self.create_run(
+            &run,
+            RunOrigin { repo, number, delivery: old.delivery, rerun_of, event, by: self.token },
+        );
         Ok(Reply::Run { id, number, duplicate: false })
     }
 
     /// The definitions of these jobs for a new run, in which they are the only ones.
-    fn jobs_again(&self, kept: &[(JobId, Fate)]) -> (Vec<NewJob>, Vec<SpecBytes>) {
+    fn copy_job_definitions(&self, kept: &[(JobId, RerunAction)]) -> (Vec<NewJob>, Vec<SpecBytes>) {
         let (mut jobs, mut specs) = (Vec::new(), Vec::<SpecBytes>::new());
         let place = |old: u16| kept.partition_point(|(id, _)| id.index < old) as u16;
-        for &(id, fate) in kept {
+        for &(id, action) in kept {
             let Some(job) = self.state.jobs.get(&id) else { continue };
-            let undecided = self.state.once_undecided.get(&id).filter(|_| fate == Fate::Fresh);
+            let undecided = self.state.once_undecided.get(&id).filter(|_| action == RerunAction::Fresh);
             let was = undecided.map(|(spec, _)| spec);
             let Some(spec) = was.or_else(|| self.state.specs.get(&id)) else { continue };
             let known = specs.iter().position(|other| other == spec);
@@ -161,7 +167,7 @@ impl ApplyContext<'_> {
                 environment: job.environment.as_deref().map(ToOwned::to_owned),
                 contexts: contexts.map_or_else(String::new, ToString::to_string),
                 spec: spec as u16,
-                skipped: self.reason_of_a_skip(id, job),
+                skipped: self.skip_reason(id, job),
             });
         }
         (jobs, specs)
@@ -172,7 +178,7 @@ impl ApplyContext<'_> {
     }
 
     /// Why a job was skipped from the beginning. Empty for all other jobs.
-    fn reason_of_a_skip(&self, id: JobId, job: &Job) -> Added<2, String> {
+    fn skip_reason(&self, id: JobId, job: &Job) -> Added<2, String> {
         let reason = self.state.reasons.get(&id).filter(|_| job.condition == Condition::Never);
         reason.map(ToString::to_string).unwrap_or_default().into()
     }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::limits::MAX_RESERVATIONS;
-use crate::queue::{Amount, Host};
+use crate::queue::{Amount, NodeProfile};
 use crate::{Authority, ClusterState, Effect, JobId, JobState, Meter, NodeId, Outcome, Refusal, Reply};
 
 /// Until the job leaves the queue, the planner acts as if it ran on the node. It therefore fits there at the
@@ -58,7 +58,9 @@ impl Reserve {
             ));
         }
         let node = state.nodes.get(&self.node).ok_or_else(|| not_found("node", self.node))?;
-        if let Some(why) = Host::of(state, self.node, node).mismatch(job, &Amount::of(job)) {
+        if let Some(why) =
+            NodeProfile::from_state(state, self.node, node).mismatch(job, &Amount::required_by(job))
+        {
             return Err(Refusal::NodeUnfit { node: self.node, why: why.to_string() });
         }
         if state.reservations.len() >= MAX_RESERVATIONS {

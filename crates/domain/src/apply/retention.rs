@@ -40,7 +40,7 @@ impl ApplyContext<'_> {
     fn forget_run(&mut self, id: RunId) {
         self.state.remove_artifacts(id, |_, _| true);
         let Some(run) = self.state.runs.remove(&id) else { return };
-        self.changed(Changed::Run { run: id, repo: run.repo, how: RunChange::Removed });
+        self.record_change(Changed::Run { run: id, repo: run.repo, how: RunChange::Removed });
         for index in 0..run.jobs {
             let job_id = JobId { run: id, index };
             let Some(job) = self.state.jobs.remove(&job_id) else { continue };

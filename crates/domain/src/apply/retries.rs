@@ -32,10 +32,10 @@ impl ApplyCommand for EndBackoff {
 impl ApplyContext<'_> {
     /// Ends an attempt whose job is tried again. Returns false and changes nothing if the job is not tried
     /// again.
-    pub(super) fn try_again(&mut self, id: JobId, outcome: Outcome, reason: &str) -> bool {
+    pub(super) fn schedule_retry(&mut self, id: JobId, outcome: Outcome, reason: &str) -> bool {
         let (fence, now) = (self.fence, self.state.now);
         let wanted = |job: &&crate::Job| {
-            !job.cancel_requested && job.retry.again(outcome, job.losses + job.failures + 1)
+            !job.cancel_requested && job.retry.should_retry(outcome, job.losses + job.failures + 1)
         };
         let Some(job) = self.state.jobs.get(&id).filter(wanted) else { return false };
         let wait = job.retry.backoff_millis(job.failures + 1);

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid, not_found, wrong_state};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::{
     Authority, Claimant, ClusterState, Hold, Job, JobChange, JobId, JobState, Outcome, Reply, RepoId, Review,
-    Right, Run, RunId, TokenId, shared,
+    Right, Run, RunId, TokenId, shared_str,
 };
 
 /// Approves or rejects a job that waits for a review. A rejected job fails. Refused if the job does not
@@ -31,19 +31,19 @@ impl ApplyCommand for ReviewJob {
         if sender.is_empty() {
             return Err(invalid("sender", "is empty"));
         }
-        if approve && context.state.is_own_review(id, context.by) {
+        if approve && context.state.is_own_review(id, context.token) {
             let state = "for an environment that wants somebody else than whoever asked for its run";
             return Err(wrong_state(format!("job {id}"), state, "approving it with the same token"));
         }
         if approve {
             context.ask_for_review(id);
-            context.state.reviews.update(&id, |review| review.by = shared(sender));
+            context.state.reviews.update(&id, |review| review.by = shared_str(sender));
             context.job_changed(id, JobChange::Approved);
-            context.notice(id.run, None);
+            context.queue_run_status(id.run, None);
         } else {
             let environment = job.environment.as_deref().unwrap_or_default();
             let reason = format!("{sender} did not approve it for the environment {environment:?}");
-            context.state.reasons.insert(id, clipped(&reason));
+            context.state.reasons.insert(id, truncate_reason(&reason));
             context.move_job(id, JobState::Finished(Outcome::Failed));
         }
         context.settle(id.run);
@@ -55,9 +55,9 @@ impl ApplyContext<'_> {
     /// Records that a job waits for a review.
     pub(super) fn ask_for_review(&mut self, id: JobId) {
         if !self.state.reviews.contains(&id) {
-            self.state.reviews.insert(id, Review { asked_at: self.state.now, by: shared("") });
+            self.state.reviews.insert(id, Review { asked_at: self.state.now, by: shared_str("") });
             self.job_changed(id, JobChange::AwaitsReview);
-            self.notice(id.run, None);
+            self.queue_run_status(id.run, None);
         }
     }
 
@@ -69,11 +69,11 @@ impl ApplyContext<'_> {
     }
 
     /// Lets jobs begin that no longer need a review.
-    pub(super) fn review_again(&mut self) {
+    pub(super) fn release_reviewed_jobs(&mut self) {
         let open = self.state.reviews.iter().filter(|(_, review)| review.is_open());
         let free = open.filter(|(id, _)| self.state.hold(**id) != Some(Hold::Review));
         let runs: Vec<RunId> = free.map(|(id, _)| id.run).collect();
-        self.touched.extend(runs);
+        self.runs_to_settle.extend(runs);
     }
 
     /// Holds queued jobs that need a review from now on.
@@ -86,9 +86,9 @@ impl ApplyContext<'_> {
             self.move_job(id, JobState::Held);
             self.ask_for_review(id);
             if let Some(of) = self.state.jobs.get(&id).and_then(|job| job.concurrency.clone()) {
-                self.leave(Claimant { run: id.run, job: Some(id.index) }, &of);
+                self.leave_group(Claimant { run: id.run, job: Some(id.index) }, &of);
             }
-            self.touched.push(id.run);
+            self.runs_to_settle.push(id.run);
         }
     }
 
@@ -98,9 +98,11 @@ impl ApplyContext<'_> {
         let of_repo = |id: &JobId| self.state.runs.get(&id.run).is_some_and(|run| run.repo == Some(repo));
         let jobs: Vec<_> = open.filter(of_repo).collect();
         for id in jobs {
-            self.state.reasons.insert(id, shared("its repository was removed before anybody reviewed it"));
+            self.state
+                .reasons
+                .insert(id, shared_str("its repository was removed before anybody reviewed it"));
             self.cancel_job(id, "");
-            self.touched.push(id.run);
+            self.runs_to_settle.push(id.run);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::ApplyContext;
-use crate::{ClusterState, FirstRun, RepoId, Run, RunId, RunKey, shared};
+use crate::{ClusterState, FirstRun, RepoId, Run, RunId, RunKey, shared_str};
 
 impl Run {
     /// The run's number among the runs of its workflow.
@@ -31,20 +31,22 @@ impl ClusterState {
         };
         let reruns = self.first_runs.iter().filter(|(_, first)| first.id.numeric() == Some(number));
         let latest = reruns.max_by_key(|(_, first)| first.attempts).map(|(id, _)| *id);
-        latest.or_else(|| self.first_run_with(number))
+        latest.or_else(|| self.find_by_numeric_id(number))
     }
 
     /// The run of a workflow whose own id has this numeric form.
-    pub(super) fn first_run_with(&self, number: u64) -> Option<RunId> {
-        let same =
-            self.runs.range(RunId::first_with(number)..).take_while(|(id, _)| id.numeric() == Some(number));
+    pub(super) fn find_by_numeric_id(&self, number: u64) -> Option<RunId> {
+        let same = self
+            .runs
+            .range(RunId::lowest_with_number(number)..)
+            .take_while(|(id, _)| id.numeric() == Some(number));
         same.filter(|(_, run)| run.repo.is_some() && run.rerun_of.is_none()).map(|(id, _)| *id).next()
     }
 
     /// The number that the next run of a workflow gets among the runs of that workflow.
     #[must_use]
     pub fn next_of_workflow(&self, repo: RepoId, path: &str) -> u64 {
-        let last = |path| self.workflow_runs.get(&(repo, shared(path))).copied();
+        let last = |path| self.workflow_runs.get(&(repo, shared_str(path))).copied();
         last(path).or_else(|| last("")).unwrap_or(0) + 1
     }
 }
@@ -68,7 +70,7 @@ impl ApplyContext<'_> {
 
     /// Numbers a new run within its workflow. Runs without jobs do not count, because their path can be
     /// anything that someone asked for.
-    pub(super) fn count_run(&mut self, id: RunId) {
+    pub(super) fn assign_workflow_run_number(&mut self, id: RunId) {
         let Some((repo, path)) = self
             .state
             .runs
@@ -78,17 +80,17 @@ impl ApplyContext<'_> {
         else {
             return;
         };
-        if let Some(first) = self.state.first_runs.get(&id).copied().filter(|_| self.is_third()) {
+        if let Some(first) = self.state.first_runs.get(&id).copied().filter(|_| self.has_release_0_3()) {
             self.state.runs.update(&id, |run| run.counted = first.number.into());
-        } else if self.is_second() && !path.is_empty() && self.state.repos.contains(&repo) {
+        } else if self.has_release_0_2() && !path.is_empty() && self.state.repos.contains(&repo) {
             let number = self.state.next_of_workflow(repo, &path);
             self.state.workflow_runs.insert((repo, path), number);
             self.state.runs.update(&id, |run| run.counted = number.into());
         }
     }
 
-    pub(super) fn forget_counts(&mut self, repo: RepoId) {
-        let counts = self.state.workflow_runs.range((repo, shared(""))..).map(|(key, _)| key.clone());
+    pub(super) fn forget_workflow_run_numbers(&mut self, repo: RepoId) {
+        let counts = self.state.workflow_runs.range((repo, shared_str(""))..).map(|(key, _)| key.clone());
         let counts: Vec<_> = counts.take_while(|(of, _)| *of == repo).collect();
         for key in counts {
             self.state.workflow_runs.remove(&key);
@@ -99,7 +101,7 @@ impl ApplyContext<'_> {
 impl ClusterState {
     /// Starts to number each workflow on its own. Existing repositories continue after their last number, so
     /// that no number is used twice.
-    pub(super) fn begin_counts(&mut self) {
+    pub(super) fn start_workflow_run_numbers(&mut self) {
         let begun: Vec<_> = self
             .repos
             .iter()
@@ -107,7 +109,7 @@ impl ClusterState {
             .map(|(id, repo)| (*id, repo.next_number - 1))
             .collect();
         for (repo, last) in begun {
-            self.workflow_runs.insert((repo, shared("")), last);
+            self.workflow_runs.insert((repo, shared_str("")), last);
         }
     }
 }

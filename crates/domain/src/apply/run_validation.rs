@@ -65,17 +65,17 @@ impl ApplyContext<'_> {
             if usize::from(job.spec) >= run.specs.len() {
                 return Err(invalid(&field("spec"), "is a specification that is not there"));
             }
-            check_group(job.concurrency.as_ref())?;
+            check_concurrency_group(job.concurrency.as_ref())?;
         }
-        check_group(run.concurrency.as_ref())?;
-        match cycle(&run.jobs) {
+        check_concurrency_group(run.concurrency.as_ref())?;
+        match find_cycle(&run.jobs) {
             Some(key) => Err(invalid(&format!("jobs.{key}.needs"), "is part of a cycle")),
             None => Ok(()),
         }
     }
 }
 
-fn check_group(of: Option<&Concurrency>) -> Result<(), Refusal> {
+fn check_concurrency_group(of: Option<&Concurrency>) -> Result<(), Refusal> {
     match of.map(|of| of.group.len()) {
         None | Some(1..=limits::MAX_NAME_BYTES) => Ok(()),
         Some(found) => {
@@ -87,7 +87,7 @@ fn check_group(of: Option<&Concurrency>) -> Result<(), Refusal> {
 
 /// Returns the key of a job that is on a cycle of `needs` or behind one, if there is one. Uses Kahn's
 /// algorithm.
-fn cycle(jobs: &[NewJob]) -> Option<&str> {
+fn find_cycle(jobs: &[NewJob]) -> Option<&str> {
     let mut done = vec![false; jobs.len()];
     loop {
         let free = |job: &NewJob| job.needs.iter().all(|need| done[usize::from(*need)]);

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::rerun_plan::Fate;
-use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid};
+use super::rerun_plan::RerunAction;
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, truncate_reason};
 use crate::{
     Authority, Changed, ClusterState, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition, JobId,
     JobState, KeyTarget, NewJob, NewRun, Refusal, Release, Reply, RepoId, Right, Run, RunChange, RunId,
-    RunKind, Sizing, SpecBytes, TokenId, limits, shared, shared_list,
+    RunKind, Sizing, SpecBytes, TokenId, limits, shared_list, shared_str,
 };
 
 /// Submits an ad hoc run.
@@ -51,7 +51,7 @@ impl ApplyCommand for SubmitRun {
         }
         let stored_key: Arc<str> = ["submit:", key].concat().into();
         if !key.is_empty()
-            && let Some(reply) = context.known_run(&stored_key, key, digest)?
+            && let Some(reply) = context.find_run_by_key(&stored_key, key, digest)?
         {
             return Ok(reply);
         }
@@ -71,19 +71,21 @@ impl ApplyCommand for SubmitRun {
         }
         let number = context.take_number(None);
         let event = Arc::new(Event { sender: sender.to_owned(), ..Event::of(EventKind::AdHoc) });
-        context
-            .create_run(run, Origin { repo: None, number, delivery: None, rerun_of: None, event, by: None });
+        context.create_run(
+            run,
+            RunOrigin { repo: None, number, delivery: None, rerun_of: None, event, by: None },
+        );
         Ok(Reply::Run { id: run.id, number, duplicate: false })
     }
 }
 
 /// Where a run comes from.
 #[derive(Clone)]
-pub(super) struct Origin<'a> {
+pub(super) struct RunOrigin<'a> {
     pub(super) repo: Option<RepoId>,
     pub(super) number: u64,
     pub(super) delivery: Option<DeliveryId>,
-    pub(super) rerun_of: Option<Repeats<'a>>,
+    pub(super) rerun_of: Option<RerunSource<'a>>,
     pub(super) event: Arc<Event>,
     /// The API token that asked for the run, if any.
     pub(super) by: Option<TokenId>,
@@ -91,50 +93,50 @@ pub(super) struct Origin<'a> {
 
 /// What a rerun repeats.
 #[derive(Clone, Copy)]
-pub(super) struct Repeats<'a> {
+pub(super) struct RerunSource<'a> {
     pub(super) run: RunId,
     pub(super) sender: &'a str,
     pub(super) declared: u16,
     /// For each job of the new run, the job of the old one.
-    pub(super) jobs: &'a [(JobId, Fate)],
+    pub(super) jobs: &'a [(JobId, RerunAction)],
 }
 
 impl ApplyContext<'_> {
     /// Creates the records of a valid run.
-    pub(super) fn create_run(&mut self, new: &NewRun, origin: Origin<'_>) {
+    pub(super) fn create_run(&mut self, new: &NewRun, origin: RunOrigin<'_>) {
         let (now, needs_approval) = (self.state.now, origin.event.needs_approval());
         let is_like_github = match origin.rerun_of.and_then(|of| self.state.runs.get(&of.run)) {
             Some(old) => *old.is_like_github,
-            None => origin.repo.is_some() && self.is_third(),
+            None => origin.repo.is_some() && self.has_release_0_3(),
         };
         let jobs = new.jobs.len() as u16;
         let kind = RunKind {
             repo: origin.repo,
             delivery: origin.delivery,
             rerun_of: origin.rerun_of.map(|of| of.run),
-            rerun_by: origin.rerun_of.map(|of| shared(of.sender)),
-            name: shared(&new.name),
-            title: shared(&new.title),
-            path: shared(&new.path),
+            rerun_by: origin.rerun_of.map(|of| shared_str(of.sender)),
+            name: shared_str(&new.name),
+            title: shared_str(&new.title),
+            path: shared_str(&new.path),
             event: origin.event,
             jobs,
             declared: origin.rerun_of.map_or(jobs, |of| of.declared),
             concurrency: new.concurrency.clone().map(Arc::new),
-            error: new.error.as_deref().map(shared),
+            error: new.error.as_deref().map(shared_str),
             is_like_github: is_like_github.into(),
         };
         let run = Run { number: origin.number, open_jobs: jobs, created_at: now, ..Run::new(kind) };
         self.state.put_run(new.id, run);
-        self.changed(Changed::Run { run: new.id, repo: origin.repo, how: RunChange::Created });
-        self.count_run(new.id);
-        if let Some(by) = origin.by.filter(|_| self.is_second()) {
+        self.record_change(Changed::Run { run: new.id, repo: origin.repo, how: RunChange::Created });
+        self.assign_workflow_run_number(new.id);
+        if let Some(by) = origin.by.filter(|_| self.has_release_0_2()) {
             self.state.askers.insert(new.id, by);
         }
-        if !new.warnings.is_empty() && self.is_second() {
-            let kept = new.warnings.iter().take(limits::MAX_WARNINGS).map(|warning| clipped(warning));
+        if !new.warnings.is_empty() && self.has_release_0_2() {
+            let kept = new.warnings.iter().take(limits::MAX_WARNINGS).map(|warning| truncate_reason(warning));
             self.state.warnings.insert(new.id, kept.collect());
         }
-        if !new.actions.is_empty() && self.is_second() {
+        if !new.actions.is_empty() && self.has_release_0_2() {
             let kept = new.actions.iter().take(limits::MAX_PINNED_ACTIONS).cloned();
             self.state.actions.insert(new.id, kept.collect());
         }
@@ -142,12 +144,12 @@ impl ApplyContext<'_> {
         for (index, job) in new.jobs.iter().enumerate() {
             let id = JobId { run: new.id, index: index as u16 };
             self.put_spec(id, job, &new.specs);
-            let record = self.state.record_of(job, origin.repo);
+            let record = self.state.new_job_record(job, origin.repo);
             match origin.rerun_of.and_then(|of| of.jobs.get(index)) {
-                Some(&(old, fate)) => self.add_job_again(id, record, old, fate),
+                Some(&(old, action)) => self.add_rerun_job(id, record, old, action),
                 None => self.add_job(id, record, JobChange::State),
             }
-            self.because(id, &job.skipped);
+            self.record_reason(id, &job.skipped);
         }
         let repo = origin.repo.and_then(|repo| self.state.repos.get(&repo));
         // A rerun counts as approved, because a person asked for it.
@@ -156,15 +158,15 @@ impl ApplyContext<'_> {
             && repo.is_some_and(|repo| repo.approve_forks)
             && jobs > 0
         {
-            self.make_room_for_unapproved(new.id);
+            self.evict_oldest_unapproved(new.id);
             self.state.unapproved.insert(new.id, ());
             self.run_changed(new.id, RunChange::AwaitsApproval);
         }
         if jobs > 0 && !self.state.unapproved.contains(&new.id) {
-            self.claim_of_run(new.id);
+            self.join_run_group(new.id);
         }
-        self.notice(new.id, None);
-        self.follow(new.id, None);
+        self.queue_run_status(new.id, None);
+        self.trigger_workflow_runs(new.id, None);
         self.settle(new.id);
     }
 
@@ -176,14 +178,14 @@ impl ApplyContext<'_> {
         if job.contexts.is_empty() {
             self.state.contexts.remove(&id);
         } else {
-            self.state.contexts.insert(id, shared(&job.contexts));
+            self.state.contexts.insert(id, shared_str(&job.contexts));
         }
     }
 }
 
 impl ClusterState {
     /// The record of a new job, with the labels of its repository and the size that the policy gives it.
-    pub(crate) fn record_of(&self, new: &NewJob, repo: Option<RepoId>) -> Job {
+    pub(crate) fn new_job_record(&self, new: &NewJob, repo: Option<RepoId>) -> Job {
         let repo = repo.and_then(|repo| self.repos.get(&repo));
         let labels = match repo.map(|repo| &repo.labels) {
             Some(extra) if !extra.is_empty() => new.labels.iter().chain(extra.iter()).collect(),
@@ -194,8 +196,8 @@ impl ClusterState {
             false => (new.resources, Sizing::default()),
         };
         let kind = JobDefinition {
-            key: shared(&new.key),
-            name: shared(&new.name),
+            key: shared_str(&new.key),
+            name: shared_str(&new.name),
             group: new.group,
             form: new.form,
             may_fail: new.may_fail,
@@ -205,7 +207,7 @@ impl ClusterState {
             lasting: new.lasting,
             retry: new.retry,
             spread: new.spread,
-            environment: new.environment.as_deref().map(shared),
+            environment: new.environment.as_deref().map(shared_str),
             labels,
             requirements: new.requirements.clone(),
             image: new.image.clone(),

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::environments::key;
+use super::environments::environment_key;
 use super::{ApplyCommand, ApplyContext, ApplyResult, PutEnvironmentSecret, invalid, not_found};
 use crate::trust::check_refs;
 use crate::{
-    Authority, ClusterState, PutSecret, Refusal, Reply, RepoId, Right, Sealed, SecretLimits, limits, shared,
+    Authority, ClusterState, PutSecret, Refusal, Reply, RepoId, Right, Sealed, SecretLimits, limits,
+    shared_str,
 };
 
 impl SecretLimits {
@@ -54,7 +55,7 @@ impl ApplyCommand for PutLimitedSecret {
         let (repo, name) = (self.repo, self.name.clone());
         let id = limits_key(repo, self.environment.as_deref(), &name);
         let stored = match &self.environment {
-            None => context.state.secrets.get(&(repo, shared(&name))),
+            None => context.state.secrets.get(&(repo, shared_str(&name))),
             Some(_) => context.state.environment_secrets.get(&id),
         };
         let value = self.value.as_ref().or(stored).cloned().ok_or_else(|| not_found("secret", &name))?;
@@ -76,7 +77,7 @@ pub(super) fn limits_key(
     environment: Option<&str>,
     name: &str,
 ) -> (RepoId, Arc<str>, Arc<str>) {
-    (repo, key(repo, environment.unwrap_or_default()).1, shared(name))
+    (repo, environment_key(repo, environment.unwrap_or_default()).1, shared_str(name))
 }
 
 impl ClusterState {

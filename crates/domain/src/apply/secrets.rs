@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::secret_limits::limits_key;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::{Authority, Refusal, Reply, RepoId, Right, Sealed, limits, shared};
+use crate::{Authority, Refusal, Reply, RepoId, Right, Sealed, limits, shared_str};
 
 /// Adds a secret to a repository, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl ApplyCommand for PutSecret {
                 format!("{} bytes when sealed, the limit is {}", value.0.len(), limits::MAX_SEALED_BYTES);
             return Err(invalid("value", why));
         }
-        let id = (repo, shared(name));
+        let id = (repo, shared_str(name));
         let count = context.state.secrets_of(repo).count();
         if count >= limits::MAX_SECRETS && !context.state.secrets.contains(&id) {
             return Err(invalid("name", format!("there are {count} secrets, which is the limit")));
@@ -56,7 +56,7 @@ impl ApplyCommand for RemoveSecret {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { repo, ref name } = *self;
-        let gone = context.state.secrets.remove(&(repo, shared(name)));
+        let gone = context.state.secrets.remove(&(repo, shared_str(name)));
         context.state.secret_limits.remove(&limits_key(repo, None, name));
         gone.map(|_| Reply::Done).ok_or_else(|| not_found("secret", name))
     }
@@ -77,7 +77,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
 
 impl ApplyContext<'_> {
     pub(super) fn forget_secrets(&mut self, repo: RepoId) {
-        let names: Vec<_> = self.state.secrets_of(repo).map(|(name, _)| shared(name)).collect();
+        let names: Vec<_> = self.state.secrets_of(repo).map(|(name, _)| shared_str(name)).collect();
         for name in names {
             self.state.secret_limits.remove(&limits_key(repo, None, &name));
             self.state.secrets.remove(&(repo, name));
@@ -88,7 +88,7 @@ impl ApplyContext<'_> {
 impl crate::ClusterState {
     /// The secrets of a repository, by name.
     pub fn secrets_of(&self, repo: RepoId) -> impl Iterator<Item = (&str, &Sealed)> {
-        let all = self.secrets.range((repo, shared(""))..);
+        let all = self.secrets.range((repo, shared_str(""))..);
         all.take_while(move |((of, _), _)| *of == repo).map(|((_, name), value)| (&**name, value))
     }
 }

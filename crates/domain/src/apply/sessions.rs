@@ -23,7 +23,7 @@ impl ApplyCommand for OpenSession {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let token = context.by.ok_or_else(|| invalid("token", "a session needs one"))?;
+        let token = context.token.ok_or_else(|| invalid("token", "a session needs one"))?;
         if self.pad.len() > MAX_PAD_BYTES {
             return Err(invalid("token", format!("longer than {MAX_PAD_BYTES} bytes")));
         }
@@ -39,7 +39,7 @@ impl ApplyCommand for OpenSession {
                 context.state.sessions.remove(from);
             }
         }
-        context.make_room_for_session(token);
+        context.evict_sessions(token);
         let (pad, link_until) = (self.pad.as_slice().into(), self.link_until);
         context.state.sessions.insert(self.key, Session { token, pad, family, expires_at, link_until });
         Ok(Reply::Done)
@@ -68,7 +68,7 @@ impl ApplyCommand for CloseSession {
 impl ApplyContext<'_> {
     fn own_session(&self, key: &Digest) -> Option<&Session> {
         let session = self.state.sessions.get(key)?;
-        (Some(session.token) == self.by && session.is_valid(self.state.now)).then_some(session)
+        (Some(session.token) == self.token && session.is_valid(self.state.now)).then_some(session)
     }
 
     fn end_sessions(&mut self, ends: impl Fn(&Session) -> bool) {
@@ -78,7 +78,7 @@ impl ApplyContext<'_> {
     }
 
     /// Removes expired sessions. If the token is at its limit, also removes its oldest link or session.
-    fn make_room_for_session(&mut self, token: TokenId) {
+    fn evict_sessions(&mut self, token: TokenId) {
         let (now, tokens) = (self.state.now, self.state.tokens.clone());
         self.end_sessions(|session| !session.is_valid(now) || !tokens.contains(&session.token));
         let own = || self.state.sessions.iter().filter(|(_, session)| session.token == token);

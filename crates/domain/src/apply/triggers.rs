@@ -52,7 +52,7 @@ impl ApplyCommand for Tick {
             git_ref: triggers.git_ref.clone(),
             sender: "schedule".to_owned(),
             title: cron.to_owned(),
-            payload: payload(cron, zone),
+            payload: schedule_payload(cron, zone),
             ..Event::of(EventKind::Schedule)
         };
         let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
@@ -97,18 +97,18 @@ impl ApplyContext<'_> {
 
     /// Called when a run was created (no outcome) or has finished. Workflows that follow it get a delivery on
     /// the default branch.
-    pub(super) fn follow(&mut self, run_id: RunId, outcome: Option<Outcome>) {
+    pub(super) fn trigger_workflow_runs(&mut self, run_id: RunId, outcome: Option<Outcome>) {
         let Some(run) = self.state.runs.get(&run_id) else { return };
         let Some((repo, triggers)) = run.repo.and_then(|id| Some((id, self.state.triggers.get(&id)?))) else {
             return;
         };
-        if self.depth(run_id) >= limits::MAX_FOLLOWING {
+        if self.workflow_run_depth(run_id) >= limits::MAX_FOLLOWING {
             return;
         }
         let (name, path) = (Arc::clone(&run.name), Arc::clone(&run.path));
         // The expansion checks the pattern, so any workflow matches here. No workflow follows itself through
         // a pattern.
-        let any = |one: &crate::Follow| self.is_second() && *one.path != *path;
+        let any = |one: &crate::Follow| self.has_release_0_2() && *one.path != *path;
         let wanted = |one: &&crate::Follow| {
             let asked = if outcome.is_some() { one.completed } else { one.requested };
             let is_of = |workflow: &String| **workflow == *name || workflow == ANY_WORKFLOW && any(one);
@@ -141,7 +141,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn depth(&self, run: RunId) -> usize {
+    fn workflow_run_depth(&self, run: RunId) -> usize {
         let cause = |run: &RunId| self.state.runs.get(run).and_then(|run| run.event.cause);
         std::iter::successors(cause(&run), cause).take(limits::MAX_FOLLOWING).count()
     }
@@ -149,7 +149,7 @@ impl ApplyContext<'_> {
 
 /// The payload of a scheduled event. Neither value contains quotes, because an invalid cron expression or
 /// zone is refused when the workflow file is read.
-fn payload(cron: &str, zone: &str) -> String {
+fn schedule_payload(cron: &str, zone: &str) -> String {
     match zone {
         "" => format!("{{\"schedule\":\"{cron}\"}}"),
         zone => format!("{{\"schedule\":\"{cron}\",\"timezone\":\"{zone}\"}}"),

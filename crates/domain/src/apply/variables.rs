@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::secrets::check_name;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::{Authority, ClusterState, Refusal, Reply, RepoId, Right, limits, shared};
+use crate::{Authority, ClusterState, Refusal, Reply, RepoId, Right, limits, shared_str};
 
 /// Adds a variable to a repository, or changes its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ impl ApplyCommand for PutVariable {
         }
         check(name, value, context.state.variables_of(repo), "repository")?;
         let value = if crate::planted_bugs::diverging() { "" } else { value };
-        context.state.variables.insert((repo, shared(name)), shared(value));
+        context.state.variables.insert((repo, shared_str(name)), shared_str(value));
         Ok(Reply::Done)
     }
 }
@@ -49,7 +49,7 @@ impl ApplyCommand for RemoveVariable {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { repo, ref name } = *self;
-        let gone = context.state.variables.remove(&(repo, shared(name)));
+        let gone = context.state.variables.remove(&(repo, shared_str(name)));
         gone.map(|_| Reply::Done).ok_or_else(|| not_found("variable", name))
     }
 }
@@ -81,7 +81,7 @@ pub(super) fn check<'a>(
 
 impl ApplyContext<'_> {
     pub(super) fn forget_variables(&mut self, repo: RepoId) {
-        let names: Vec<Arc<str>> = self.state.variables_of(repo).map(|(name, _)| shared(name)).collect();
+        let names: Vec<Arc<str>> = self.state.variables_of(repo).map(|(name, _)| shared_str(name)).collect();
         for name in names {
             self.state.variables.remove(&(repo, name));
         }
@@ -91,7 +91,7 @@ impl ApplyContext<'_> {
 impl ClusterState {
     /// The variables of a repository, by name.
     pub fn variables_of(&self, repo: RepoId) -> impl Iterator<Item = (&str, &str)> {
-        let all = self.variables.range((repo, shared(""))..);
+        let all = self.variables.range((repo, shared_str(""))..);
         all.take_while(move |((of, _), _)| *of == repo).map(|((_, name), value)| (&**name, &**value))
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, clipped, invalid, not_found, wrong_state};
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::{
     Authority, Condition, JobChange, JobDefinition, JobId, JobState, NewJob, NewRun, Outcome, Refusal, Reply,
-    SpecBytes, Verdict, limits, shared,
+    SpecBytes, Verdict, limits, shared_str,
 };
 
 /// The leader decides what an undecided job becomes, now that all jobs it needs are finished.
@@ -40,12 +40,12 @@ impl ApplyCommand for DecideJob {
             }
             Verdict::Skip => context.move_job(id, JobState::Finished(Outcome::Skipped)),
             Verdict::SkipBecause { reason } => {
-                context.because(id, reason);
+                context.record_reason(id, reason);
                 context.move_job(id, JobState::Finished(Outcome::Skipped));
             }
             Verdict::Fail { reason } => context.fail_undecided(id, reason),
-            Verdict::Become { jobs, specs } => match context.check_become(id, jobs, specs) {
-                Ok(()) => context.become_jobs(id, jobs, specs),
+            Verdict::Become { jobs, specs } => match context.check_replacement_jobs(id, jobs, specs) {
+                Ok(()) => context.replace_with_jobs(id, jobs, specs),
                 // A refusal would repeat forever, and nobody would see the reason.
                 Err(refusal) => context.fail_undecided(id, &refusal.to_string()),
             },
@@ -57,11 +57,11 @@ impl ApplyCommand for DecideJob {
 
 impl ApplyContext<'_> {
     fn fail_undecided(&mut self, id: JobId, reason: &str) {
-        self.state.reasons.insert(id, clipped(reason));
+        self.state.reasons.insert(id, truncate_reason(reason));
         self.move_job(id, JobState::Finished(Outcome::Failed));
     }
 
-    fn check_become(&self, id: JobId, jobs: &[NewJob], specs: &[SpecBytes]) -> Result<(), Refusal> {
+    fn check_replacement_jobs(&self, id: JobId, jobs: &[NewJob], specs: &[SpecBytes]) -> Result<(), Refusal> {
         let run = self.state.runs.get(&id.run).ok_or_else(|| not_found("run", id.run))?;
         let total = usize::from(run.jobs) + jobs.len().saturating_sub(1);
         let max = limits::jobs_per_run(self.state.release);
@@ -93,7 +93,7 @@ impl ApplyContext<'_> {
         contexts + specs.iter().map(|spec| spec.0.len()).sum::<usize>()
     }
 
-    fn become_jobs(&mut self, id: JobId, jobs: &[NewJob], specs: &[SpecBytes]) {
+    fn replace_with_jobs(&mut self, id: JobId, jobs: &[NewJob], specs: &[SpecBytes]) {
         let Some((first, others)) = jobs.split_first() else { return };
         let Some(run) = self.state.runs.get(&id.run) else { return };
         let (base, repo) = (run.jobs, run.repo);
@@ -104,10 +104,10 @@ impl ApplyContext<'_> {
         // all existing jobs of the run.
         let place = |index: u16| if index == 0 { id.index } else { base + index - 1 };
         if let Some(was) = self.state.specs.get(&id).cloned() {
-            let contexts = self.state.contexts.get(&id).cloned().unwrap_or_else(|| shared(""));
+            let contexts = self.state.contexts.get(&id).cloned().unwrap_or_else(|| shared_str(""));
             self.state.once_undecided.insert(id, (was, contexts));
         }
-        let made = self.state.record_of(first, repo);
+        let made = self.state.new_job_record(first, repo);
         self.state.jobs.update(&id, |job| {
             let kind = JobDefinition {
                 key: Arc::clone(&job.kind.key),
@@ -133,9 +133,9 @@ impl ApplyContext<'_> {
                 ..job.clone()
             };
             self.put_spec(new, job, &specs);
-            let record = self.state.record_of(&moved, repo);
+            let record = self.state.new_job_record(&moved, repo);
             self.add_job(new, record, JobChange::State);
-            self.because(new, &job.skipped);
+            self.record_reason(new, &job.skipped);
         }
         self.move_job(id, JobState::Waiting(0));
     }

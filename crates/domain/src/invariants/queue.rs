@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Check, broken, is_held};
-use crate::queue::{Amount, Host};
+use super::{Check, is_held, violation};
+use crate::queue::{Amount, NodeProfile};
 use crate::{ClusterState, JobState};
 
 /// C-3: the derived counters equal those of a state that was just loaded.
@@ -13,7 +13,7 @@ pub(super) fn tally_is_right(state: &ClusterState) -> Check {
     if state.tally.agrees_with(&loaded.tally) {
         return Ok(());
     }
-    broken("C-3", format!("counted {:?}, but the tables give {:?}", state.tally, loaded.tally))
+    violation("C-3", format!("counted {:?}, but the tables give {:?}", state.tally, loaded.tally))
 }
 
 /// a reservation is for a queued job, on a node that suits it and has no other reservation. Only a job that
@@ -23,14 +23,16 @@ pub(super) fn reservations_are_usable(state: &ClusterState) -> Check {
     for (id, on) in state.reservations.iter() {
         let is_usable = state.jobs.get(id).zip(state.nodes.get(on)).is_some_and(|(job, node)| {
             job.state == JobState::Queued
-                && Host::of(state, *on, node).mismatch(job, &Amount::of(job)).is_none()
+                && NodeProfile::from_state(state, *on, node)
+                    .mismatch(job, &Amount::required_by(job))
+                    .is_none()
         });
         if !is_usable || !nodes.insert(on) {
-            return broken("Q-5", format!("job {id} has a reservation on node {on}"));
+            return violation("Q-5", format!("job {id} has a reservation on node {on}"));
         }
     }
     match state.preempted.iter().find(|(id, _)| !is_held(state, id)) {
-        Some((id, _)) => broken("Q-5", format!("job {id} is being preempted, but no node holds it")),
+        Some((id, _)) => violation("Q-5", format!("job {id} is being preempted, but no node holds it")),
         None => Ok(()),
     }
 }
@@ -39,14 +41,17 @@ pub(super) fn reservations_are_usable(state: &ClusterState) -> Check {
 pub(super) fn devices_have_one_job(state: &ClusterState) -> Check {
     let mut taken = BTreeSet::new();
     for ((node, id), ()) in state.held.iter().filter(|((_, id), ())| !state.copying.contains(id)) {
-        let wanted: i64 = state.jobs.get(id).map_or(0, |job| Amount::of(job).devices.values().sum());
+        let wanted: i64 = state.jobs.get(id).map_or(0, |job| Amount::required_by(job).devices.values().sum());
         let own = state.devices.get(id).map_or(&[][..], |own| own);
         if own.len() as i64 != wanted || !own.iter().all(|device| taken.insert((node, device))) {
-            return broken("N-4", format!("job {id} asked for {wanted} devices of its own, and has {own:?}"));
+            return violation(
+                "N-4",
+                format!("job {id} asked for {wanted} devices of its own, and has {own:?}"),
+            );
         }
     }
     let assigned: usize = state.devices.iter().map(|(_, devices)| devices.len()).sum();
-    if assigned == taken.len() { Ok(()) } else { broken("N-4", "a job that takes no room has devices") }
+    if assigned == taken.len() { Ok(()) } else { violation("N-4", "a job that takes no room has devices") }
 }
 
 /// L-1: no entry raises a count or a rate above its limit. (A new policy may lower a limit below the count.)
@@ -59,13 +64,13 @@ pub(super) fn limits_are_never_exceeded(before: &ClusterState, after: &ClusterSt
         let (was, limits) = (before.tally.of(scope), after.allowance(scope).limits);
         if exceeds(was.active, is.active, limits.jobs_at_once) || exceeds(was.open, is.open, limits.open_jobs)
         {
-            return broken("L-1", format!("{scope:?} has {is:?} with {limits:?}"));
+            return violation("L-1", format!("{scope:?} has {is:?} with {limits:?}"));
         }
     }
     for meter in after.metered.iter().map(|((meter, _), _)| meter).collect::<BTreeSet<_>>() {
         let [was, is] = [before, after].map(|state| state.recent_events(meter, after.now));
         if exceeds(was, is, after.rate_limit(meter)) {
-            return broken(
+            return violation(
                 "L-1",
                 format!("{meter:?} has {is} events, the limit is {:?}", after.rate_limit(meter)),
             );

@@ -12,12 +12,12 @@ use common::Backoff;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
 #[derive(Debug, Default)]
-pub(super) struct Rest {
+pub(super) struct Cooldown {
     losses: u32,
     pub(super) until: Duration,
 }
 
-impl Rest {
+impl Cooldown {
     /// Returns how long the node gets no jobs.
     pub(super) fn add_loss(&mut self, now: Duration) -> Duration {
         // Attempts that were already running at the first loss are not further evidence.

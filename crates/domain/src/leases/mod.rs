@@ -18,21 +18,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use absence::{Absence, Absences};
-use cooldown::Rest;
+use cooldown::Cooldown;
 pub use holdings::{Correction, Heartbeat, Unheld};
 
 use crate::{BootId, ClusterState, Effect, EndReservation, Node, NodeId, Outcome, Plan};
 
 /// A node is silent when its last heartbeat is older than this fraction of a lease. That is several heartbeat
 /// intervals, and long before the lease ends.
-const SILENT: u32 = 5;
+const SILENCE_DIVISOR: u32 = 5;
 /// Limits for that time: longer than the heartbeat interval, but short enough that no job waits long for a
 /// node that is gone.
-const SILENT_MIN: Duration = Duration::from_millis(250);
-const SILENT_MAX: Duration = Duration::from_secs(10);
+const MIN_SILENCE: Duration = Duration::from_millis(250);
+const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// A reservation ends when its node has been no candidate for this long. A new leader or a short cooldown must not
 /// cost a job the room that it has waited for.
-const STRANDED: Duration = Duration::from_secs(60);
+const STRANDED_RESERVATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The leases of one term.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub struct LeaseTable {
     /// Start of the last confirmation that this node leads.
     confirmed: Duration,
     leases: BTreeMap<NodeId, Lease>,
-    rests: BTreeMap<NodeId, Rest>,
+    cooldowns: BTreeMap<NodeId, Cooldown>,
     /// The nodes with a reservation that are no candidates, and since when.
     absent: BTreeMap<NodeId, Duration>,
 }
@@ -78,7 +78,7 @@ impl LeaseTable {
             duration,
             confirmed: Duration::ZERO,
             leases: BTreeMap::new(),
-            rests: BTreeMap::new(),
+            cooldowns: BTreeMap::new(),
             absent: BTreeMap::new(),
         }
     }
@@ -107,7 +107,7 @@ impl LeaseTable {
     /// Grants fresh leases to nodes without one. Returns the nodes whose lease has expired. Cost: O(n log n).
     pub fn expire(&mut self, state: &ClusterState, now: Duration) -> Vec<(NodeId, BootId)> {
         self.leases.retain(|id, lease| state.is_registered(*id, lease.boot));
-        self.rests.retain(|id, _| state.nodes.contains(id));
+        self.cooldowns.retain(|id, _| state.nodes.contains(id));
         let mut expired = Vec::new();
         for (id, node) in state.nodes.iter().filter(|(_, node)| !node.lost) {
             let fresh = Lease { boot: node.boot, expires: now + self.duration, heartbeat: None };
@@ -134,10 +134,10 @@ impl LeaseTable {
     /// Nodes with a valid lease that sent a heartbeat in this term.
     #[must_use]
     pub fn live(&self, now: Duration) -> BTreeSet<NodeId> {
-        self.valid(now).map(|heartbeat| heartbeat.node).collect()
+        self.valid_heartbeats(now).map(|heartbeat| heartbeat.node).collect()
     }
 
-    fn valid(&self, now: Duration) -> impl Iterator<Item = &Heartbeat> {
+    fn valid_heartbeats(&self, now: Duration) -> impl Iterator<Item = &Heartbeat> {
         self.leases
             .values()
             .filter(move |lease| lease.expires > now)
@@ -150,7 +150,7 @@ impl LeaseTable {
     pub fn candidates(&self, state: &ClusterState, now: Duration) -> BTreeSet<NodeId> {
         // Every plan needs this. Both maps are sorted by id, which saves a search for each node.
         let mut nodes = state.nodes.iter().peekable();
-        let candidates = self.valid(now).filter_map(|heartbeat| {
+        let candidates = self.valid_heartbeats(now).filter_map(|heartbeat| {
             while nodes.next_if(|(id, _)| **id < heartbeat.node).is_some() {}
             let (id, node) = nodes.next_if(|(id, _)| **id == heartbeat.node)?;
             self.absence(node, heartbeat, now).is_none().then_some(*id)
@@ -161,7 +161,7 @@ impl LeaseTable {
     /// Why each other node is no candidate. Leaves out lost nodes.
     #[must_use]
     pub fn absences(&self, state: &ClusterState, now: Duration) -> Absences {
-        let heartbeats: BTreeMap<_, _> = self.valid(now).map(|it| (it.node, it)).collect();
+        let heartbeats: BTreeMap<_, _> = self.valid_heartbeats(now).map(|it| (it.node, it)).collect();
         let absences = state.nodes.iter().filter(|(_, node)| !node.lost).filter_map(|(id, node)| {
             let Some(heartbeat) = heartbeats.get(id) else { return Some((*id, Absence::Silent)) };
             Some((*id, self.absence(node, heartbeat, now)?))
@@ -170,17 +170,17 @@ impl LeaseTable {
     }
 
     fn absence(&self, node: &Node, heartbeat: &Heartbeat, now: Duration) -> Option<Absence> {
-        if node.boot != heartbeat.boot || now >= heartbeat.heard + self.silent() {
+        if node.boot != heartbeat.boot || now >= heartbeat.heard + self.silence_timeout() {
             Some(Absence::Silent)
         } else if usize::from(heartbeat.slots) + heartbeat.holdings.len() < node.capacity.slots.into() {
             Some(Absence::NoOffer)
         } else {
-            self.rests.get(&heartbeat.node).filter(|rest| rest.until > now).map(|_| Absence::Resting)
+            self.cooldowns.get(&heartbeat.node).filter(|rest| rest.until > now).map(|_| Absence::Resting)
         }
     }
 
-    fn silent(&self) -> Duration {
-        (self.duration / SILENT).clamp(SILENT_MIN, SILENT_MAX)
+    fn silence_timeout(&self) -> Duration {
+        (self.duration / SILENCE_DIVISOR).clamp(MIN_SILENCE, MAX_SILENCE)
     }
 
     /// Whether a plan must be dropped, because it preempts jobs before all nodes had time to reach this leader.
@@ -193,7 +193,7 @@ impl LeaseTable {
         candidates: &BTreeSet<NodeId>,
         now: Duration,
     ) -> bool {
-        now < self.silent()
+        now < self.silence_timeout()
             && plan.reservations.iter().any(|reservation| !reservation.victims.is_empty())
             && candidates.len() < state.nodes.iter().filter(|(_, node)| !node.lost).count()
     }
@@ -209,7 +209,7 @@ impl LeaseTable {
         for (&job, &node) in state.reservations.iter().filter(|(_, node)| !candidates.contains(node)) {
             let since = before.get(&node).copied().unwrap_or(now);
             self.absent.insert(node, since);
-            if now >= since + STRANDED {
+            if now >= since + STRANDED_RESERVATION_TIMEOUT {
                 stranded.push(EndReservation { job, node });
             }
         }
@@ -218,7 +218,7 @@ impl LeaseTable {
 
     /// Records that a node lost or did not start an attempt. Returns how long it is no candidate.
     pub fn rest(&mut self, node: NodeId, now: Duration) -> Duration {
-        self.rests.entry(node).or_default().add_loss(now)
+        self.cooldowns.entry(node).or_default().add_loss(now)
     }
 
     /// Starts or resets a node's cooldown when an attempt ends. Returns the node and the length of a new cooldown.
@@ -230,8 +230,10 @@ impl LeaseTable {
     ) -> Option<(NodeId, Duration)> {
         match effect {
             Effect::AttemptLost { node } => Some((*node, self.rest(*node, now))),
-            Effect::JobFinished { job, outcome } if *outcome != Outcome::Lost && !self.rests.is_empty() => {
-                self.rests.remove(&state.jobs.get(job).filter(|job| job.attempts > 0)?.node);
+            Effect::JobFinished { job, outcome }
+                if *outcome != Outcome::Lost && !self.cooldowns.is_empty() =>
+            {
+                self.cooldowns.remove(&state.jobs.get(job).filter(|job| job.attempts > 0)?.node);
                 None
             }
             _ => None,

@@ -169,7 +169,7 @@ kinds! {
 
 /// What the runs of an event build. Their workflow files come from the same commit, except for forks.
 #[derive(PartialEq, Eq)]
-enum Subject {
+enum BuildTarget {
     /// The last commit of the default branch.
     DefaultBranch,
     /// The head of a pull request, or its merge.
@@ -237,19 +237,19 @@ impl EventKind {
     /// the event can choose what runs.
     #[must_use]
     pub fn is_of_default_branch(self) -> bool {
-        self.subject() == Subject::DefaultBranch
+        self.build_target() == BuildTarget::DefaultBranch
     }
 
     /// Whether its runs build the commits of a pull request.
     #[must_use]
     pub fn is_of_pull_request(self) -> bool {
-        self.subject() == Subject::PullRequest
+        self.build_target() == BuildTarget::PullRequest
     }
 
-    fn subject(self) -> Subject {
+    fn build_target(self) -> BuildTarget {
         match self {
             Self::PullRequest | Self::PullRequestReview | Self::PullRequestReviewComment => {
-                Subject::PullRequest
+                BuildTarget::PullRequest
             }
             Self::Push
             | Self::WorkflowDispatch
@@ -258,7 +258,7 @@ impl EventKind {
             | Self::Create
             | Self::MergeGroup
             | Self::Deployment
-            | Self::DeploymentStatus => Subject::Named,
+            | Self::DeploymentStatus => BuildTarget::Named,
             Self::Schedule
             | Self::RepositoryDispatch
             | Self::WorkflowRun
@@ -282,7 +282,7 @@ impl EventKind {
             | Self::RegistryPackage
             | Self::Project
             | Self::ProjectCard
-            | Self::ProjectColumn => Subject::DefaultBranch,
+            | Self::ProjectColumn => BuildTarget::DefaultBranch,
         }
     }
 }

@@ -39,7 +39,7 @@ impl Retry {
 
     /// Whether a job is tried again. The last attempt ended with `outcome`, and `counted` attempts have been
     /// unsuccessful so far.
-    pub(crate) fn again(&self, outcome: Outcome, counted: u16) -> bool {
+    pub(crate) fn should_retry(&self, outcome: Outcome, counted: u16) -> bool {
         let covered = match outcome {
             Outcome::Lost => self.lost,
             Outcome::Failed => self.failed,
@@ -79,7 +79,7 @@ mod tests {
             (Outcome::Failed, 1, false),
             (Outcome::Cancelled, 1, false),
         ] {
-            assert_eq!(retry.again(outcome, counted), again, "{outcome:?} after {counted}");
+            assert_eq!(retry.should_retry(outcome, counted), again, "{outcome:?} after {counted}");
         }
     }
 }

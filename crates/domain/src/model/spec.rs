@@ -83,7 +83,7 @@ impl NewJob {
 }
 
 /// Says why these jobs cannot run yet. Without their requirements, they would run on the wrong nodes.
-fn too_new(jobs: &[NewJob], release: Release) -> Option<String> {
+fn find_unsupported_job(jobs: &[NewJob], release: Release) -> Option<String> {
     let job = jobs.iter().find(|job| release < Release::SECOND && job.requirements.is_some())?;
     Some(format!(
         "job {:?} has placement settings that need release 0.2 on all nodes: finish the upgrade",
@@ -98,7 +98,7 @@ impl Verdict {
         match self {
             Self::SkipBecause { .. } if release < Release::SECOND => Self::Skip,
             Self::Become { jobs, specs } => {
-                if let Some(reason) = too_new(&jobs, release) {
+                if let Some(reason) = find_unsupported_job(&jobs, release) {
                     return Self::Fail { reason };
                 }
                 let jobs = jobs.into_iter().map(|job| job.for_release(release)).collect();
@@ -147,7 +147,7 @@ impl NewRun {
     /// Removes everything that nodes of `release` cannot read.
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
-        if let Some(error) = too_new(&self.jobs, release) {
+        if let Some(error) = find_unsupported_job(&self.jobs, release) {
             return Self { name: self.name, ..Self::failed(self.id, self.path, error) };
         }
         if release < Release::SECOND {
@@ -274,13 +274,13 @@ impl Serialize for SpecBytes {
 
 impl<'de> Deserialize<'de> for SpecBytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_bytes(Bytes)
+        deserializer.deserialize_bytes(SpecBytesVisitor)
     }
 }
 
-struct Bytes;
+struct SpecBytesVisitor;
 
-impl<'de> Visitor<'de> for Bytes {
+impl<'de> Visitor<'de> for SpecBytesVisitor {
     type Value = SpecBytes;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -8,36 +8,42 @@
 
 use std::collections::BTreeMap;
 
-use super::locality::{Content, Warmth};
+use super::locality::{Content, LocalityIndex};
 use super::node_set::NodeSet;
-use super::nodes::{Nodes, STEPS};
+use super::nodes::{LOAD_STEPS, NodeIndex};
 use super::shapes::Shape;
 use crate::{ClusterState, Job, JobId, JobState, RepoId, RunId};
 
 /// Each of image, sources and caches outweighs a tenth of a node's load. More would fill one node while others
 /// are idle, and those would never get the image, sources or caches.
-const BONUS: usize = STEPS / 10;
+const LOCALITY_BONUS: usize = LOAD_STEPS / 10;
 
 /// Lives for one plan.
-pub(super) struct Chooser<'a> {
+pub(super) struct NodeChooser<'a> {
     state: &'a ClusterState,
-    warmth: &'a mut Warmth,
+    locality: &'a mut LocalityIndex,
     /// The jobs of this plan, with the positions of their nodes.
     placed: Vec<(RunId, usize)>,
     /// How many jobs each node has of the runs that asked for `spread` so far.
-    beside: BTreeMap<RunId, BTreeMap<usize, usize>>,
+    jobs_per_node: BTreeMap<RunId, BTreeMap<usize, usize>>,
     /// `having[n]` are the nodes in question that have at least n of a job's contents. Reused for each job.
-    having: [NodeSet; 4],
+    by_locality: [NodeSet; 4],
 }
 
-impl<'a> Chooser<'a> {
-    pub(super) fn new(state: &'a ClusterState, warmth: &'a mut Warmth) -> Self {
-        Self { state, warmth, placed: Vec::new(), beside: BTreeMap::new(), having: Default::default() }
+impl<'a> NodeChooser<'a> {
+    pub(super) fn new(state: &'a ClusterState, locality: &'a mut LocalityIndex) -> Self {
+        Self {
+            state,
+            locality,
+            placed: Vec::new(),
+            jobs_per_node: BTreeMap::new(),
+            by_locality: Default::default(),
+        }
     }
 
     pub(super) fn note_placement(&mut self, run: RunId, at: usize) {
         self.placed.push((run, at));
-        if let Some(counts) = self.beside.get_mut(&run) {
+        if let Some(counts) = self.jobs_per_node.get_mut(&run) {
             *counts.entry(at).or_default() += 1;
         }
     }
@@ -48,10 +54,10 @@ impl<'a> Chooser<'a> {
         id: JobId,
         repo: Option<RepoId>,
         shape: &Shape,
-        nodes: &Nodes,
+        nodes: &NodeIndex,
     ) -> Option<(usize, &'a Job)> {
         shape.fitting.first_common(&nodes.offered)?;
-        let (job, mut among) = (self.state.jobs.get(&id)?, std::mem::take(&mut self.having[0]));
+        let (job, mut among) = (self.state.jobs.get(&id)?, std::mem::take(&mut self.by_locality[0]));
         among.clear();
         among.add_common(&shape.fitting, &nodes.offered);
         if job.losses + job.failures > 0 {
@@ -67,12 +73,12 @@ impl<'a> Chooser<'a> {
         }
         let contents =
             [job.image.0.clone().map(Content::Image), repo.map(Content::Sources), repo.map(Content::Caches)];
-        self.having[0] = among;
+        self.by_locality[0] = among;
         Some((self.by_load(contents.iter().flatten(), nodes)?, job))
     }
 
-    fn jobs_of_run(&mut self, run: RunId, nodes: &Nodes) -> &BTreeMap<usize, usize> {
-        self.beside.entry(run).or_insert_with(|| {
+    fn jobs_of_run(&mut self, run: RunId, nodes: &NodeIndex) -> &BTreeMap<usize, usize> {
+        self.jobs_per_node.entry(run).or_insert_with(|| {
             let held = self
                 .state
                 .jobs_of(run)
@@ -86,20 +92,24 @@ impl<'a> Chooser<'a> {
         })
     }
 
-    fn by_load<'c>(&mut self, contents: impl Iterator<Item = &'c Content>, nodes: &Nodes) -> Option<usize> {
-        let having = &mut self.having;
+    fn by_load<'c>(
+        &mut self,
+        contents: impl Iterator<Item = &'c Content>,
+        nodes: &NodeIndex,
+    ) -> Option<usize> {
+        let having = &mut self.by_locality;
         having[1..].iter_mut().for_each(NodeSet::clear);
         for content in contents {
-            let Some(holders) = self.warmth.holders(content, nodes) else { continue };
+            let Some(holders) = self.locality.holders(content, nodes) else { continue };
             for n in (1..having.len()).rev() {
                 let (fewer, more) = having.split_at_mut(n);
                 more[0].add_common(&fewer[n - 1], holders);
             }
         }
-        let (mut level, mut best) = nodes.first_of(&having[0], usize::MAX)?;
+        let (mut level, mut best) = nodes.least_loaded(&having[0], usize::MAX)?;
         for warmer in having[1..].iter().take_while(|set| !set.is_empty()) {
-            level += BONUS;
-            (level, best) = nodes.first_of(warmer, level + 1).unwrap_or((level, best));
+            level += LOCALITY_BONUS;
+            (level, best) = nodes.least_loaded(warmer, level + 1).unwrap_or((level, best));
         }
         Some(best)
     }

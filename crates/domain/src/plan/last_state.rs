@@ -8,7 +8,7 @@ use crate::table::Tree;
 use crate::{CacheEntry, CacheId, ClusterState, Contents, Node, NodeId, NodeTraits, Policy, QueueKey, Table};
 
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct LastState {
     pub(super) policy: Arc<Policy>,
     pub(super) queue: Table<QueueKey, ()>,
     pub(super) nodes: Table<NodeId, Node>,
@@ -18,8 +18,8 @@ pub(super) struct Seen {
     pub(super) caches: Table<CacheId, CacheEntry>,
 }
 
-impl Seen {
-    pub(super) fn of(state: &ClusterState) -> Self {
+impl LastState {
+    pub(super) fn from_state(state: &ClusterState) -> Self {
         Self {
             policy: state.stored_policy.get(&()).cloned().unwrap_or_default(),
             queue: state.queue.clone(),

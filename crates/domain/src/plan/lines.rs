@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::last_state::Seen;
+use super::last_state::LastState;
 use super::shapes::{ShapeId, Shapes};
 use crate::table::Tree;
 use crate::{ClusterState, JobId, QueueKey, RepoId, Turn};
@@ -12,20 +12,20 @@ use crate::{ClusterState, JobId, QueueKey, RepoId, Turn};
 pub(super) type LineId = (Option<RepoId>, ShapeId);
 
 #[derive(Default)]
-pub(super) struct Lines {
-    all: BTreeMap<LineId, Line>,
+pub(super) struct QueueIndex {
+    all: BTreeMap<LineId, QueueLine>,
     /// The jobs of the last plan. They are the next to leave the queue, and this saves looking up their lines.
     pub(super) planned: Vec<(JobId, LineId)>,
 }
 
 /// Never empty.
-pub(super) struct Line {
+pub(super) struct QueueLine {
     /// A copy, because each plan reads the first job of every line.
     pub(super) first: Turn,
     jobs: Tree<Turn, ()>,
 }
 
-impl Line {
+impl QueueLine {
     /// Some of the jobs that follow this one. Empty only if none follows.
     pub(super) fn after(&self, turn: &Turn) -> &[(Turn, ())] {
         self.jobs.leaf_from(Bound::Excluded(turn))
@@ -36,8 +36,8 @@ impl Line {
     }
 }
 
-impl Lines {
-    pub(super) fn update(&mut self, old: &Seen, new: &ClusterState, shapes: &mut Shapes) {
+impl QueueIndex {
+    pub(super) fn update(&mut self, old: &LastState, new: &ClusterState, shapes: &mut Shapes) {
         let (mut added, mut is_valid) = (Vec::new(), old.policy.aging_seconds == new.policy().aging_seconds);
         self.planned.sort_unstable_by_key(|(job, _)| *job);
         new.queue.changes_since(&old.queue, |key, was, _| match was {
@@ -52,7 +52,7 @@ impl Lines {
         // After all removals, because a job can return to the same turn under another key.
         for key in &added {
             let (Some(id), turn) = (line_of(new, key, shapes), new.turn(key)) else { continue };
-            let line = self.all.entry(id).or_insert_with(|| Line { first: turn, jobs: Tree::default() });
+            let line = self.all.entry(id).or_insert_with(|| QueueLine { first: turn, jobs: Tree::default() });
             line.first = line.first.min(turn);
             line.jobs.insert(turn, ());
         }
@@ -76,7 +76,7 @@ impl Lines {
     }
 
     /// The lines of one repository follow each other.
-    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&LineId, &Line)> {
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&LineId, &QueueLine)> {
         self.all.iter()
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::last_state::Seen;
+use super::last_state::LastState;
 use super::node_set::NodeSet;
-use super::nodes::Nodes;
+use super::nodes::NodeIndex;
 use crate::queue::Sign;
 use crate::{ClusterState, NodeId, RepoId};
 
@@ -18,7 +18,7 @@ pub(super) enum Content {
 }
 
 #[derive(Default)]
-pub(super) struct Warmth(BTreeMap<Content, Holders>);
+pub(super) struct LocalityIndex(BTreeMap<Content, Holders>);
 
 #[derive(Default)]
 struct Holders {
@@ -28,8 +28,8 @@ struct Holders {
     set: Option<NodeSet>,
 }
 
-impl Warmth {
-    pub(super) fn update(&mut self, old: &Seen, new: &ClusterState) {
+impl LocalityIndex {
+    pub(super) fn update(&mut self, old: &LastState, new: &ClusterState) {
         // Add before removing, so that unchanged entries keep their cached set.
         new.contents.changes_since(&old.contents, |node, was, is| {
             for (contents, sign) in [(is, Sign::Plus), (was, Sign::Minus)] {
@@ -66,7 +66,7 @@ impl Warmth {
         self.0.values_mut().for_each(|holders| holders.set = None);
     }
 
-    pub(super) fn holders(&mut self, content: &Content, nodes: &Nodes) -> Option<&NodeSet> {
+    pub(super) fn holders(&mut self, content: &Content, nodes: &NodeIndex) -> Option<&NodeSet> {
         let Holders { counts, set } = self.0.get_mut(content)?;
         Some(set.get_or_insert_with(|| counts.keys().filter_map(|id| nodes.position(*id)).collect()))
     }

@@ -13,10 +13,10 @@ mod turns;
 
 use std::collections::BTreeSet;
 
-use last_state::Seen;
-use lines::Lines;
-use locality::Warmth;
-use nodes::Nodes;
+use last_state::LastState;
+use lines::QueueIndex;
+use locality::LocalityIndex;
+use nodes::NodeIndex;
 use shapes::Shapes;
 
 use crate::{ClusterState, Command, NodeId, Place, Placement, Reserve, Timestamp};
@@ -45,22 +45,22 @@ impl Plan {
 /// An index of the queue and the nodes. It only saves time: a new planner makes the same plans as an old one.
 #[derive(Default)]
 pub struct Planner {
-    seen: Seen,
-    lines: Lines,
+    last_state: LastState,
+    lines: QueueIndex,
     shapes: Shapes,
-    nodes: Nodes,
-    warmth: Warmth,
+    nodes: NodeIndex,
+    locality: LocalityIndex,
 }
 
 impl Planner {
     /// Brings the index up to date. The cost depends on what differs from the last state.
     fn update(&mut self, state: &ClusterState) {
-        self.lines.update(&self.seen, state, &mut self.shapes);
-        if self.nodes.update(&self.seen, state) {
-            self.warmth.forget_positions();
+        self.lines.update(&self.last_state, state, &mut self.shapes);
+        if self.nodes.update(&self.last_state, state) {
+            self.locality.forget_positions();
         }
-        self.warmth.update(&self.seen, state);
-        self.seen = Seen::of(state);
+        self.locality.update(&self.last_state, state);
+        self.last_state = LastState::from_state(state);
     }
 
     /// Plans what can start now. `candidates` are the nodes whose leases hold and that offer to start jobs.

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use super::last_state::Seen;
+use super::last_state::LastState;
 use super::node_set::{NodeSet, ones};
-use crate::queue::{Amount, Host, Sign};
+use crate::queue::{Amount, NodeProfile, Sign};
 use crate::{ClusterState, NodeId, Strategy};
 
 /// Load is measured in this many steps. It is also the level of an idle node: load raises the level of a node
 /// that spreads, and lowers that of a node that packs. Nodes with lower levels get jobs first.
-pub(super) const STEPS: usize = 63;
+pub(super) const LOAD_STEPS: usize = 63;
 
 /// The nodes, in the order of their ids.
 #[derive(Default)]
-pub(super) struct Nodes {
+pub(super) struct NodeIndex {
     ids: Vec<NodeId>,
-    hosts: Vec<Host>,
+    hosts: Vec<NodeProfile>,
     packs: NodeSet,
     free: Vec<Amount>,
     /// None for a node without a free slot.
@@ -28,19 +28,19 @@ pub(super) struct Nodes {
     planned: NodeSet,
     /// The candidates of the present plan.
     pub(super) offered: NodeSet,
-    pub(super) host_changes: Journal,
-    pub(super) room_changes: Journal,
+    pub(super) host_changes: ChangeLog,
+    pub(super) room_changes: ChangeLog,
 }
 
 /// The positions of nodes that have changed. Each reader catches up only when it is needed.
 #[derive(Default)]
-pub(super) struct Journal {
+pub(super) struct ChangeLog {
     forgotten: usize,
     positions: Vec<usize>,
 }
 
-impl Journal {
-    fn note(&mut self, at: usize, nodes: usize) {
+impl ChangeLog {
+    fn record(&mut self, at: usize, nodes: usize) {
         // A reader that is further behind is faster if it examines all nodes.
         if self.positions.len() >= 2 * nodes {
             self.forgotten += self.positions.drain(..nodes).len();
@@ -60,9 +60,9 @@ impl Journal {
     }
 }
 
-impl Nodes {
+impl NodeIndex {
     /// Returns true if positions may have changed.
-    pub(super) fn update(&mut self, old: &Seen, new: &ClusterState) -> bool {
+    pub(super) fn update(&mut self, old: &LastState, new: &ClusterState) -> bool {
         let (mut changed, mut is_outdated) = (Vec::new(), old.policy.pools != new.policy().pools);
         new.nodes.changes_since(&old.nodes, |id, was, is| {
             is_outdated |= was.is_none() || is.is_none();
@@ -76,7 +76,7 @@ impl Nodes {
         let mut stale = std::mem::take(&mut self.planned);
         for id in changed {
             let Some((at, node)) = self.position(id).zip(new.nodes.get(&id)) else { continue };
-            self.hosts[at] = Host::of(new, id, node);
+            self.hosts[at] = NodeProfile::from_state(new, id, node);
             self.host_changed(at, new);
         }
         new.tally.nodes.changes_since(&old.used, |id, _, _| {
@@ -95,13 +95,14 @@ impl Nodes {
     }
 
     fn rebuild(&mut self, state: &ClusterState) {
-        let (ids, hosts) = state.nodes.iter().map(|(id, node)| (*id, Host::of(state, *id, node))).unzip();
+        let (ids, hosts) =
+            state.nodes.iter().map(|(id, node)| (*id, NodeProfile::from_state(state, *id, node))).unzip();
         *self = Self {
             ids,
             hosts,
             free: vec![Amount::default(); state.nodes.len()],
             level_of: vec![None; state.nodes.len()],
-            levels: vec![Default::default(); 2 * STEPS + 1],
+            levels: vec![Default::default(); 2 * LOAD_STEPS + 1],
             host_changes: self.host_changes.successor(),
             room_changes: self.room_changes.successor(),
             ..Self::default()
@@ -115,14 +116,14 @@ impl Nodes {
 
     fn host_changed(&mut self, at: usize, state: &ClusterState) {
         self.packs.set(at, state.policy().pools.get(&self.hosts[at].traits.pool) == Some(&Strategy::Pack));
-        self.host_changes.note(at, self.ids.len());
+        self.host_changes.record(at, self.ids.len());
         self.free[at] = self.free_in(state, at);
         self.room_changed(at);
     }
 
     fn room_changed(&mut self, at: usize) {
-        self.room_changes.note(at, self.ids.len());
-        let level = |load| if self.packs.contains(at) { STEPS - load } else { STEPS + load };
+        self.room_changes.record(at, self.ids.len());
+        let level = |load| if self.packs.contains(at) { LOAD_STEPS - load } else { LOAD_STEPS + load };
         let level = (self.free[at].slots > 0).then(|| level(self.load(at)));
         if let Some(old) = std::mem::replace(&mut self.level_of[at], level) {
             let (members, count) = &mut self.levels[old];
@@ -138,13 +139,13 @@ impl Nodes {
         }
     }
 
-    /// How much is used of the scarcest of slots, CPUs and memory: from 0 to [`STEPS`].
+    /// How much is used of the scarcest of slots, CPUs and memory: from 0 to [`LOAD_STEPS`].
     pub(super) fn load(&self, at: usize) -> usize {
         let parts =
             |amount: &Amount| [amount.slots, amount.cpu_millis, amount.memory_mib].map(|n| n.max(0) as u64);
         let both = parts(&self.free[at]).into_iter().zip(parts(&self.hosts[at].total));
-        let left = both.filter_map(|(free, total)| (free * STEPS as u64).checked_div(total)).min();
-        STEPS - left.unwrap_or(0) as usize
+        let left = both.filter_map(|(free, total)| (free * LOAD_STEPS as u64).checked_div(total)).min();
+        LOAD_STEPS - left.unwrap_or(0) as usize
     }
 
     pub(super) fn offer(&mut self, candidates: &BTreeSet<NodeId>) {
@@ -159,14 +160,14 @@ impl Nodes {
     }
 
     /// Changes a node's free room until the next update.
-    pub(super) fn change_room(&mut self, at: usize, sign: Sign, amount: &Amount) {
+    pub(super) fn adjust_free(&mut self, at: usize, sign: Sign, amount: &Amount) {
         self.free[at].change(sign, amount);
         self.planned.set(at, true);
         self.room_changed(at);
     }
 
     /// The level and the position of the node in `among` that is next to get a job, if its level is below `limit`.
-    pub(super) fn first_of(&self, among: &NodeSet, limit: usize) -> Option<(usize, usize)> {
+    pub(super) fn least_loaded(&self, among: &NodeSet, limit: usize) -> Option<(usize, usize)> {
         let mut levels = ones(self.used_levels).take_while(|level| *level < limit);
         levels.find_map(|level| Some((level, self.levels[level].0.first_common(among)?)))
     }
@@ -187,7 +188,7 @@ impl Nodes {
         self.ids[at]
     }
 
-    pub(super) fn host(&self, at: usize) -> &Host {
+    pub(super) fn host(&self, at: usize) -> &NodeProfile {
         &self.hosts[at]
     }
 

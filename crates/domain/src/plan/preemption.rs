@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::nodes::Nodes;
+use super::nodes::NodeIndex;
 use crate::queue::{Amount, Sign};
 use crate::{ClusterState, JobId, NodeId};
 
 /// The jobs that may be preempted for this priority, with their nodes. The lowest priorities come first, and then
 /// the jobs that have run for the shortest time.
-pub(super) fn below(state: &ClusterState, priority: i8) -> impl Iterator<Item = (JobId, NodeId)> {
+pub(super) fn preemptible_below(state: &ClusterState, priority: i8) -> impl Iterator<Item = (JobId, NodeId)> {
     state
         .tally
         .preemptible
@@ -18,7 +18,7 @@ pub(super) fn below(state: &ClusterState, priority: i8) -> impl Iterator<Item = 
 }
 
 /// The jobs of one node that have a lower priority, in the same order.
-pub(super) fn below_on(
+pub(super) fn preemptible_on_node(
     state: &ClusterState,
     priority: i8,
     node: NodeId,
@@ -32,7 +32,7 @@ pub(super) fn below_on(
 /// none if enough jobs are being preempted there already.
 pub(super) fn find_victims(
     state: &ClusterState,
-    nodes: &Nodes,
+    nodes: &NodeIndex,
     wanted: &Amount,
     priority: i8,
     among: impl Iterator<Item = (JobId, NodeId)>,
@@ -46,7 +46,7 @@ pub(super) fn find_victims(
             continue;
         };
         let (free, _) = found.entry(at).or_insert_with(|| (nodes.free(at).clone(), Vec::new()));
-        free.change(Sign::Plus, &Amount::of(job));
+        free.change(Sign::Plus, &Amount::required_by(job));
         if free.covers(wanted) {
             return Some((at, Vec::new()));
         }
@@ -55,12 +55,12 @@ pub(super) fn find_victims(
         let Some(at) = nodes.position(node).filter(|at| is_usable(*at) && state.is_preemptible(id)) else {
             continue;
         };
-        let amount = Amount::of(state.jobs.get(&id)?);
+        let amount = Amount::required_by(state.jobs.get(&id)?);
         let (free, jobs) = found.entry(at).or_insert_with(|| (nodes.free(at).clone(), Vec::new()));
         free.change(Sign::Plus, &amount);
         jobs.push((id, amount));
         if free.covers(wanted) {
-            let victims = needed(free.clone(), jobs, wanted);
+            let victims = minimal_victims(free.clone(), jobs, wanted);
             if is_affordable(victims.len()) {
                 return Some((at, victims));
             }
@@ -70,7 +70,7 @@ pub(super) fn find_victims(
 }
 
 /// Spares the jobs whose room is not needed, beginning with the most valuable. `free` includes the room of all.
-fn needed(mut free: Amount, jobs: &[(JobId, Amount)], wanted: &Amount) -> Vec<JobId> {
+fn minimal_victims(mut free: Amount, jobs: &[(JobId, Amount)], wanted: &Amount) -> Vec<JobId> {
     let mut victims = Vec::new();
     for (id, amount) in jobs.iter().rev() {
         let rest = free.minus(amount);

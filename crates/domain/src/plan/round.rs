@@ -2,32 +2,32 @@
 
 use std::collections::BTreeMap;
 
-use super::choosing::Chooser;
+use super::choosing::NodeChooser;
 use super::lines::LineId;
 use super::node_set::NodeSet;
-use super::nodes::Nodes;
-use super::preemption::{below, below_on, find_victims};
+use super::nodes::NodeIndex;
+use super::preemption::{find_victims, preemptible_below, preemptible_on_node};
 use super::shapes::{ShapeId, Shapes};
-use super::turns::{Turns, Waiting};
+use super::turns::{QueuedJob, TurnOrder};
 use super::{Plan, Planner};
 use crate::limits::{MAX_BATCH, MAX_RESERVATIONS, OUT_OF_TURN_MILLIS};
-use crate::queue::{Planned, Sign, size_of_job};
+use crate::queue::{PlannedUsage, Sign, size_of_job};
 use crate::{ClusterState, Job, JobId, Placement, Release, Reserve, Scope, Timestamp};
 
 /// A job reserves no room against other shares before it has waited this long. A reservation costs a log entry
 /// and leaves room unused, which a short wait is not worth.
-const PATIENCE_MILLIS: u64 = 60_000;
+const MIN_WAIT_TO_RESERVE_MILLIS: u64 = 60_000;
 /// A plan ends after this many reservations. Each is committed by itself, and the placements wait for that.
 const RESERVATIONS_PER_PLAN: usize = 16;
 
 struct Round<'a> {
     state: &'a ClusterState,
     now: Timestamp,
-    nodes: &'a mut Nodes,
+    nodes: &'a mut NodeIndex,
     shapes: &'a mut Shapes,
-    turns: Turns<'a>,
-    chooser: Chooser<'a>,
-    planned: Planned,
+    turns: TurnOrder<'a>,
+    chooser: NodeChooser<'a>,
+    planned: PlannedUsage,
     /// The nodes that have a reservation.
     reserved: NodeSet,
     /// The lines whose heads had their turn, found no room, and may reserve some.
@@ -40,15 +40,15 @@ struct Round<'a> {
 }
 
 pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) -> Plan {
-    let Planner { lines, shapes, nodes, warmth, .. } = planner;
+    let Planner { lines, shapes, nodes, locality, .. } = planner;
     let mut round = Round {
         state,
         now,
-        turns: Turns::new(state, lines, shapes, nodes, now),
+        turns: TurnOrder::new(state, lines, shapes, nodes, now),
         nodes,
         shapes,
-        chooser: Chooser::new(state, warmth),
-        planned: Planned::default(),
+        chooser: NodeChooser::new(state, locality),
+        planned: PlannedUsage::default(),
         reserved: NodeSet::default(),
         passed: Vec::new(),
         no_victims: BTreeMap::new(),
@@ -78,14 +78,14 @@ impl<'a> Round<'a> {
         let state = self.state;
         let all = state.reservations.iter().filter_map(|(id, node)| {
             let (repo, shape) = (state.repo_of(id.run), self.shapes.id_of(&state.jobs.get(id)?.kind));
-            let job = Waiting { turn: state.turn_of(*id)?, repo, shape, tenant: state.tenant(repo) };
+            let job = QueuedJob { turn: state.turn_of(*id)?, repo, shape, tenant: state.tenant(repo) };
             Some((job, self.nodes.position(*node)?))
         });
         let mut all: Vec<_> = all.collect();
         all.sort_unstable_by_key(|(job, _)| job.turn);
         for (job, at) in &all {
             self.turns.charge(&job.tenant.share, size_of_job(&self.shapes.get(job.shape).example));
-            self.keep_room(job, *at, true);
+            self.set_reserved(job, *at, true);
         }
         for (job, at) in &all {
             self.serve_reserved(job, *at);
@@ -93,8 +93,8 @@ impl<'a> Round<'a> {
     }
 
     /// Places a job that has a reservation, on any node, or preempts for it. Otherwise its room stays kept.
-    fn serve_reserved(&mut self, job: &Waiting, at: usize) {
-        self.keep_room(job, at, false);
+    fn serve_reserved(&mut self, job: &QueuedJob, at: usize) {
+        self.set_reserved(job, at, false);
         if self.is_within_limits(job) {
             if let Some((at, record)) = self.choose(job) {
                 return self.place(job, at, record);
@@ -107,7 +107,7 @@ impl<'a> Round<'a> {
                 return self.reserve(job, at, victims, false);
             }
         }
-        self.keep_room(job, at, true);
+        self.set_reserved(job, at, true);
     }
 
     /// Prevents starvation: now and then, each share's first job goes ahead of all shares. Otherwise a share that
@@ -130,7 +130,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    fn has_waited(&self, job: &Waiting, millis: u64) -> bool {
+    fn has_waited(&self, job: &QueuedJob, millis: u64) -> bool {
         self.state.jobs.get(&job.turn.job).is_some_and(|job| self.now.millis_since(job.queued_at) >= millis)
     }
 
@@ -148,7 +148,7 @@ impl<'a> Round<'a> {
             self.reserve(&job, at, victims, false);
             self.turns.advance(line);
         } else {
-            if job.turn.due <= self.now || self.has_waited(&job, PATIENCE_MILLIS) {
+            if job.turn.due <= self.now || self.has_waited(&job, MIN_WAIT_TO_RESERVE_MILLIS) {
                 self.passed.push(line);
             }
             self.turns.block(line);
@@ -180,7 +180,7 @@ impl<'a> Round<'a> {
     }
 
     /// `own` is the node that the job has reserved. It is tried first.
-    fn victims_for(&mut self, job: &Waiting, own: Option<usize>) -> Option<(usize, Vec<JobId>)> {
+    fn victims_for(&mut self, job: &QueuedJob, own: Option<usize>) -> Option<(usize, Vec<JobId>)> {
         if !self.may_preempt() {
             return None;
         }
@@ -195,7 +195,7 @@ impl<'a> Round<'a> {
                 nodes,
                 wanted,
                 priority,
-                below_on(state, priority, nodes.id(at)),
+                preemptible_on_node(state, priority, nodes.id(at)),
                 is_usable,
                 is_affordable,
             )
@@ -203,8 +203,15 @@ impl<'a> Round<'a> {
         if found.is_some() || self.no_victims.get(&job.shape) >= Some(&priority) {
             return found;
         }
-        let found =
-            find_victims(state, nodes, wanted, priority, below(state, priority), is_usable, is_affordable);
+        let found = find_victims(
+            state,
+            nodes,
+            wanted,
+            priority,
+            preemptible_below(state, priority),
+            is_usable,
+            is_affordable,
+        );
         if found.is_none() {
             self.no_victims.insert(job.shape, priority);
         }
@@ -223,17 +230,17 @@ impl<'a> Round<'a> {
             && self.state.reservations.len() + self.plan.reservations.len() < MAX_RESERVATIONS
     }
 
-    fn is_within_limits(&self, job: &Waiting) -> bool {
+    fn is_within_limits(&self, job: &QueuedJob) -> bool {
         let labels = &self.shapes.get(job.shape).example.labels;
         self.state.reached_limit(&job.tenant, labels, &self.planned, self.now).is_none()
     }
 
-    fn choose(&mut self, job: &Waiting) -> Option<(usize, &'a Job)> {
+    fn choose(&mut self, job: &QueuedJob) -> Option<(usize, &'a Job)> {
         self.chooser.choose(job.turn.job, job.repo, self.shapes.current(job.shape, self.nodes), self.nodes)
     }
 
     /// The suitable node with the least load.
-    fn node_to_reserve(&mut self, job: &Waiting) -> Option<usize> {
+    fn node_to_reserve(&mut self, job: &QueuedJob) -> Option<usize> {
         if !self.may_reserve() {
             return None;
         }
@@ -242,9 +249,9 @@ impl<'a> Round<'a> {
         usable.min_by_key(|at| self.nodes.load(*at))
     }
 
-    fn place(&mut self, job: &Waiting, at: usize, record: &Job) {
+    fn place(&mut self, job: &QueuedJob, at: usize, record: &Job) {
         let shape = self.shapes.get(job.shape);
-        self.nodes.change_room(at, Sign::Minus, &shape.amount);
+        self.nodes.adjust_free(at, Sign::Minus, &shape.amount);
         self.planned.add(self.state.start_limits(&job.tenant, &shape.example.labels), 1, 1);
         self.placed_from.push((job.turn.job, (job.repo, job.shape)));
         self.chooser.note_placement(job.turn.job.run, at);
@@ -255,8 +262,8 @@ impl<'a> Round<'a> {
         });
     }
 
-    fn reserve(&mut self, job: &Waiting, at: usize, victims: Vec<JobId>, out_of_turn: bool) {
-        self.keep_room(job, at, true);
+    fn reserve(&mut self, job: &QueuedJob, at: usize, victims: Vec<JobId>, out_of_turn: bool) {
+        self.set_reserved(job, at, true);
         self.victims += victims.len();
         self.plan.reservations.push(Reserve {
             job: job.turn.job,
@@ -267,10 +274,10 @@ impl<'a> Round<'a> {
     }
 
     /// Counts a job with a reservation as if it ran, or undoes that.
-    fn keep_room(&mut self, job: &Waiting, at: usize, is_kept: bool) {
+    fn set_reserved(&mut self, job: &QueuedJob, at: usize, is_kept: bool) {
         let shape = self.shapes.get(job.shape);
         let (sign, jobs) = if is_kept { (Sign::Minus, 1) } else { (Sign::Plus, -1) };
-        self.nodes.change_room(at, sign, &shape.amount);
+        self.nodes.adjust_free(at, sign, &shape.amount);
         self.planned.add(self.state.start_limits(&job.tenant, &shape.example.labels), jobs, 0);
         self.reserved.set(at, is_kept);
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::node_set::NodeSet;
-use super::nodes::Nodes;
+use super::nodes::NodeIndex;
 use crate::queue::Amount;
 use crate::{JobDefinition, Labels, Requirements};
 
 /// This many shapes without jobs are kept, because a short queue sees the same ones again and again.
-const SPARE: usize = 256;
+const MAX_UNUSED_SHAPES: usize = 256;
 
 pub(super) type ShapeId = usize;
 type Key = (u32, u32, bool, Labels, Option<Arc<Requirements>>);
@@ -65,7 +65,7 @@ impl Shapes {
 
     /// Forgets the shapes that are not in use, if there are many.
     pub(super) fn trim(&mut self, in_use: impl ExactSizeIterator<Item = ShapeId>) {
-        if self.ids.len() <= 2 * in_use.len() + SPARE {
+        if self.ids.len() <= 2 * in_use.len() + MAX_UNUSED_SHAPES {
             return;
         }
         let mut is_used = vec![false; self.all.len()];
@@ -80,7 +80,7 @@ impl Shapes {
     }
 
     /// Brings a shape up to date, except for the nodes that have room for it.
-    pub(super) fn with_current_hosts(&mut self, id: ShapeId, nodes: &Nodes) -> &mut Shape {
+    pub(super) fn with_current_hosts(&mut self, id: ShapeId, nodes: &NodeIndex) -> &mut Shape {
         let shape = &mut self.all[id];
         match nodes.host_changes.read(&mut shape.host_cursor) {
             Some(changed) => changed.iter().for_each(|at| shape.examine_host(*at, nodes)),
@@ -93,7 +93,7 @@ impl Shapes {
     }
 
     /// Examines the nodes that have changed since the last call for this shape.
-    pub(super) fn current(&mut self, id: ShapeId, nodes: &Nodes) -> &Shape {
+    pub(super) fn current(&mut self, id: ShapeId, nodes: &NodeIndex) -> &Shape {
         let shape = self.with_current_hosts(id, nodes);
         match nodes.room_changes.read(&mut shape.room_cursor) {
             Some(changed) => changed.iter().for_each(|at| shape.examine_room(*at, nodes)),
@@ -107,7 +107,7 @@ impl Shape {
     fn new(job: &Arc<JobDefinition>) -> Self {
         Self {
             example: Arc::clone(job),
-            amount: Amount::of(job),
+            amount: Amount::required_by(job),
             suitable: NodeSet::default(),
             fitting: NodeSet::default(),
             preferred: vec![NodeSet::default(); job.requirements().prefer.len()],
@@ -116,7 +116,7 @@ impl Shape {
         }
     }
 
-    fn examine_host(&mut self, at: usize, nodes: &Nodes) {
+    fn examine_host(&mut self, at: usize, nodes: &NodeIndex) {
         let host = nodes.host(at);
         self.suitable.set(at, host.mismatch(&self.example, &self.amount).is_none());
         for (set, expression) in self.preferred.iter_mut().zip(&self.example.requirements().prefer) {
@@ -125,7 +125,7 @@ impl Shape {
     }
 
     #[inline]
-    fn examine_room(&mut self, at: usize, nodes: &Nodes) {
+    fn examine_room(&mut self, at: usize, nodes: &NodeIndex) {
         self.fitting.set(at, self.suitable.contains(at) && nodes.free(at).covers(&self.amount));
     }
 }

@@ -4,15 +4,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
-use super::lines::{Line, Lines};
-use super::nodes::Nodes;
+use super::lines::{QueueIndex, QueueLine};
+use super::nodes::NodeIndex;
 use super::shapes::{Shape, ShapeId, Shapes};
 use crate::queue::{Tenant, Usage, size_of_job};
 use crate::{ClusterState, RepoId, Scope, Timestamp, Turn};
 
 /// A queued job, with what it has in common with its line.
 #[derive(Clone)]
-pub(super) struct Waiting {
+pub(super) struct QueuedJob {
     pub(super) turn: Turn,
     pub(super) repo: Option<RepoId>,
     pub(super) shape: ShapeId,
@@ -21,11 +21,11 @@ pub(super) struct Waiting {
 
 /// A plan's position in a line.
 struct Cursor<'a> {
-    jobs: &'a Line,
+    jobs: &'a QueueLine,
     /// Some of the jobs after the head, once they were looked up.
     following: &'a [(Turn, ())],
     /// The first job for which the plan has done nothing.
-    head: Waiting,
+    head: QueuedJob,
     size: u64,
     share: usize,
 }
@@ -38,7 +38,7 @@ struct Share {
 }
 
 /// Lines are named by their index.
-pub(super) struct Turns<'a> {
+pub(super) struct TurnOrder<'a> {
     state: &'a ClusterState,
     lines: Vec<Cursor<'a>>,
     shares: Vec<Share>,
@@ -47,14 +47,14 @@ pub(super) struct Turns<'a> {
     order: BTreeSet<(u64, Turn, usize)>,
 }
 
-impl<'a> Turns<'a> {
+impl<'a> TurnOrder<'a> {
     /// Leaves out the jobs that have reservations, and the lines that could not start even in an idle cluster:
     /// their size must not count for the rank of their share. Cost: O(lines).
     pub(super) fn new(
         state: &'a ClusterState,
-        lines: &'a Lines,
+        lines: &'a QueueIndex,
         shapes: &mut Shapes,
-        nodes: &Nodes,
+        nodes: &NodeIndex,
         now: Timestamp,
     ) -> Self {
         let mut turns = Self {
@@ -75,7 +75,7 @@ impl<'a> Turns<'a> {
                 continue;
             }
             let size = size_of_job(example);
-            let head = Waiting { turn: jobs.first, repo, shape, tenant };
+            let head = QueuedJob { turn: jobs.first, repo, shape, tenant };
             let mut line = Cursor { jobs, following: &[], head, size, share };
             if !state.reservations.contains(&jobs.first.job) || line.step(state).is_some() {
                 turns.shares[share].heads.push(Reverse((line.head.turn, turns.lines.len())));
@@ -110,7 +110,7 @@ impl<'a> Turns<'a> {
         self.order.extend(self.key(share));
     }
 
-    pub(super) fn head(&self, line: usize) -> &Waiting {
+    pub(super) fn head(&self, line: usize) -> &QueuedJob {
         &self.lines[line].head
     }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{JobDefinition, Timestamp};
 
 /// Fractional bits of averages. They are fixed-point numbers, because every node must compute the same bits.
-const FRACTION: u32 = 24;
+const FRACTION_BITS: u32 = 24;
 
 /// The decay factor per millisecond, with 48 fractional bits. The half-life is
 /// four hours, which is long compared with most jobs.
@@ -26,8 +26,8 @@ pub(crate) fn size_of_job(job: &JobDefinition) -> u64 {
     job.resources.cpu_millis.max(1000).into()
 }
 
-pub(super) fn scaled(size: u64) -> u64 {
-    size.saturating_mul(1 << FRACTION)
+pub(super) fn to_fixed_point(size: u64) -> u64 {
+    size.saturating_mul(1 << FRACTION_BITS)
 }
 
 impl Account {
@@ -40,7 +40,8 @@ impl Account {
             }
             (factor, millis) = ((factor * factor) >> 48, millis >> 1);
         }
-        ((u128::from(self.average) * left + u128::from(scaled(size)) * ((1 << 48) - left)) >> 48) as u64
+        ((u128::from(self.average) * left + u128::from(to_fixed_point(size)) * ((1 << 48) - left)) >> 48)
+            as u64
     }
 }
 
@@ -50,9 +51,9 @@ mod tests {
 
     #[test]
     fn an_average_moves_halfway_in_four_hours() {
-        let account = Account { average: scaled(8000), ..Account::default() };
+        let account = Account { average: to_fixed_point(8000), ..Account::default() };
         let after = |hours: u64, size| {
-            (account.average_at(Timestamp(hours * 3_600_000), size) + scaled(1) / 2) >> FRACTION
+            (account.average_at(Timestamp(hours * 3_600_000), size) + to_fixed_point(1) / 2) >> FRACTION_BITS
         };
         assert_eq!([after(0, 0), after(4, 0), after(8, 0), after(4, 10_000)], [8000, 4000, 2000, 9000]);
         assert_eq!(after(1_000_000, 5), 5);

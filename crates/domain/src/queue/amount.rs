@@ -46,7 +46,7 @@ impl fmt::Display for Shortage<'_> {
 }
 
 impl Amount {
-    pub(crate) fn of(job: &JobDefinition) -> Self {
+    pub(crate) fn required_by(job: &JobDefinition) -> Self {
         let mut amount = Self {
             slots: 1,
             cpu_millis: job.resources.cpu_millis.into(),

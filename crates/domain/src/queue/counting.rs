@@ -13,19 +13,19 @@ impl ClusterState {
         for (_, run) in self.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
             *open.entry(run.repo).or_default() += u32::from(run.open_jobs);
         }
-        self.count_again(open);
+        self.rebuild_tally(open);
     }
 
     /// Counts again after the policy has changed, or what it says about a repository. Cost: O(active jobs).
-    pub(crate) fn regroup(&mut self) {
+    pub(crate) fn recount_scopes(&mut self) {
         let open = self.tally.scopes.iter().filter_map(|(scope, count)| match scope {
             Scope::Repo(repo) if count.open > 0 => Some((*repo, count.open)),
             _ => None,
         });
-        self.count_again(open.collect());
+        self.rebuild_tally(open.collect());
     }
 
-    fn count_again(&mut self, open: BTreeMap<Option<RepoId>, u32>) {
+    fn rebuild_tally(&mut self, open: BTreeMap<Option<RepoId>, u32>) {
         self.tally = Tally::default();
         for (repo, jobs) in open {
             self.count_open(Sign::Plus, repo, jobs);
@@ -34,7 +34,7 @@ impl ClusterState {
             let Some(job) = self.jobs.get(id).cloned() else { continue };
             self.count_active(Sign::Plus, &self.tenant(self.repo_of(id.run)), &job);
             if !self.copying.contains(id) {
-                self.tally.count_room(Sign::Plus, *id, &job);
+                self.tally.count_resources(Sign::Plus, *id, &job);
             }
         }
     }

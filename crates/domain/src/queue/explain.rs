@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use super::{Amount, Host, Mismatch, Reason, Shortage, Standing, Turn};
+use super::{Amount, Mismatch, NodeProfile, Reason, Shortage, Standing, Turn};
 use crate::{
     Absence, Absences, ClusterState, Job, JobId, JobState, NewJob, NodeId, RepoId, RunId, Timestamp,
 };
@@ -13,12 +13,12 @@ pub struct Waits<'a> {
     state: &'a ClusterState,
     now: Timestamp,
     absences: Absences,
-    nodes: OnceLock<Vec<Room>>,
+    nodes: OnceLock<Vec<NodeCapacity>>,
 }
 
-struct Room {
+struct NodeCapacity {
     id: NodeId,
-    host: Host,
+    host: NodeProfile,
     free: Amount,
     absence: Option<Absence>,
     /// The job that has reserved room here, and what it leaves to others.
@@ -41,7 +41,7 @@ pub struct Explanation {
     pub rejected: Vec<(&'static str, String, Vec<NodeId>)>,
 }
 
-impl Room {
+impl NodeCapacity {
     fn mismatch<'a>(&'a self, id: JobId, job: &'a Job, wanted: &'a Amount) -> Option<Mismatch<'a>> {
         let is_reserved = self.reserved.as_ref().is_some_and(|(by, left)| *by != id && !left.covers(wanted));
         (self.host.mismatch(job, wanted))
@@ -80,13 +80,13 @@ impl<'a> Waits<'a> {
     pub fn explain_new(&self, repo: Option<RepoId>, job: &NewJob) -> Explanation {
         let due = self.now.plus_millis(self.state.policy().wait_bound_millis(job.priority));
         let turn = Turn { due, is_new: true, job: JobId { run: RunId(u128::MAX), index: u16::MAX } };
-        self.explanation(turn, &self.state.record_of(job, repo), repo)
+        self.explanation(turn, &self.state.new_job_record(job, repo), repo)
     }
 
     fn explanation(&self, turn: Turn, job: &Job, repo: Option<RepoId>) -> Explanation {
-        let (state, wanted) = (self.state, Amount::of(job));
+        let (state, wanted) = (self.state, Amount::required_by(job));
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
-        for room in self.rooms() {
+        for room in self.capacities() {
             nodes.entry(room.mismatch(turn.job, job, &wanted)).or_default().push(room.id);
         }
         let share = state.share_of(repo);
@@ -107,8 +107,8 @@ impl<'a> Waits<'a> {
     }
 
     fn reason(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<Reason> {
-        let wanted = Amount::of(job);
-        let closest = (self.rooms().iter())
+        let wanted = Amount::required_by(job);
+        let closest = (self.capacities().iter())
             .try_fold(Mismatch::Lost, |closest, room| Some(closest.max(room.mismatch(id, job, &wanted)?)));
         let Some(closest) = closest else { return self.limit(id, job, repo) };
         let limit_or_reservation = || {
@@ -117,7 +117,7 @@ impl<'a> Waits<'a> {
         };
         Some(match closest {
             Mismatch::Lost => Reason::NoNode,
-            Mismatch::Label(_) if repo.is_some() && self.state.expires_for(&job.labels) => {
+            Mismatch::Label(_) if repo.is_some() && self.state.no_member_has_labels(&job.labels) => {
                 Reason::MissingLabels { wanted: job.labels.clone() }
             }
             Mismatch::Label(_) => Reason::NoLabels { wanted: job.labels.clone() },
@@ -139,16 +139,17 @@ impl<'a> Waits<'a> {
         Some(Reason::Limit { scope: state.scope_in_words(&limit.scope), limit })
     }
 
-    fn rooms(&self) -> &[Room] {
+    fn capacities(&self) -> &[NodeCapacity] {
         let state = self.state;
         self.nodes.get_or_init(|| {
             let reserved: BTreeMap<_, _> = state.reservations.iter().map(|(job, node)| (node, job)).collect();
             let rooms = state.nodes.iter().map(|(id, node)| {
-                let host = Host::of(state, *id, node);
+                let host = NodeProfile::from_state(state, *id, node);
                 let free = host.total.minus(state.tally.used(*id));
-                let left = |job: &&JobId| Some((**job, free.minus(&Amount::of(state.jobs.get(job)?))));
+                let left =
+                    |job: &&JobId| Some((**job, free.minus(&Amount::required_by(state.jobs.get(job)?))));
                 let absence = self.absences.get(id).copied();
-                Room { id: *id, reserved: reserved.get(id).and_then(left), host, free, absence }
+                NodeCapacity { id: *id, reserved: reserved.get(id).and_then(left), host, free, absence }
             });
             rooms.collect()
         })

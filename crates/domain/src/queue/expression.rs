@@ -64,14 +64,15 @@ impl Term {
                 // Versions often go on after their numbers, as in `6.1.0-18-amd64`.
                 let value = value.strip_prefix('v').unwrap_or(value);
                 let start = value.split(|c: char| !c.is_ascii_digit() && c != '.').next().unwrap_or_default();
-                numbers(start.trim_end_matches('.')).is_some_and(|own| results.contains(&own.cmp(wanted)))
+                parse_version(start.trim_end_matches('.'))
+                    .is_some_and(|own| results.contains(&own.cmp(wanted)))
             }),
         }
     }
 }
 
 /// The parts of a whole number or a version, without zeros at the end.
-fn numbers(text: &str) -> Option<Vec<u64>> {
+fn parse_version(text: &str) -> Option<Vec<u64>> {
     let mut parts: Vec<u64> = text.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
     while parts.pop_if(|last| *last == 0).is_some() {}
     Some(parts)
@@ -86,26 +87,27 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn any(&mut self, depth: usize) -> Parsed<Term> {
-        self.list("||", |parser| parser.list("&&", |parser| parser.one(depth)).map(Term::All)).map(Term::Any)
+    fn parse_or(&mut self, depth: usize) -> Parsed<Term> {
+        self.list("||", |parser| parser.list("&&", |parser| parser.parse_unary(depth)).map(Term::All))
+            .map(Term::Any)
     }
 
-    fn one(&mut self, depth: usize) -> Parsed<Term> {
+    fn parse_unary(&mut self, depth: usize) -> Parsed<Term> {
         if depth > MAX_DEPTH {
             return Err(ExpressionError::TooDeep);
         }
         if self.take("!") {
-            return Ok(Term::Not(self.one(depth + 1)?.into()));
+            return Ok(Term::Not(self.parse_unary(depth + 1)?.into()));
         }
         if self.take("(") {
-            let inner = self.any(depth + 1)?;
+            let inner = self.parse_or(depth + 1)?;
             return self.expect(")", "`)`, `&&` or `||`").map(|()| inner);
         }
         let name = self.word("the name of an attribute")?.to_ascii_lowercase();
-        self.test(name)
+        self.parse_comparison(name)
     }
 
-    fn test(&mut self, name: String) -> Parsed<Term> {
+    fn parse_comparison(&mut self, name: String) -> Parsed<Term> {
         use Ordering::{Equal, Greater, Less};
         const ORDERS: [(&str, &[Ordering]); 4] =
             [("<=", &[Less, Equal]), (">=", &[Greater, Equal]), ("<", &[Less]), (">", &[Greater])];
@@ -117,7 +119,7 @@ impl<'a> Parser<'a> {
         }
         if let Some((_, results)) = ORDERS.iter().find(|(sign, _)| self.take(sign)) {
             let wrong = self.unexpected("a whole number or a version such as 6.1");
-            return Ok(Term::Compare(name, numbers(&self.value()?).ok_or(wrong)?, results));
+            return Ok(Term::Compare(name, parse_version(&self.value()?).ok_or(wrong)?, results));
         }
         if self.next_word() == "in" && self.take("in") {
             self.expect("[", "`[`")?;
@@ -185,7 +187,7 @@ impl FromStr for Expression {
             return Err(ExpressionError::TooLong(text.len()));
         }
         let mut parser = Parser { text, rest: text };
-        let root = parser.any(0)?;
+        let root = parser.parse_or(0)?;
         if !parser.rest.is_empty() {
             return Err(parser.unexpected("`&&` or `||`"));
         }

@@ -59,7 +59,7 @@ impl fmt::Display for Mismatch<'_> {
 
 /// Everything about a node that decides whether it suits a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Host {
+pub(crate) struct NodeProfile {
     name: NodeName,
     labels: Labels,
     lost: bool,
@@ -80,15 +80,18 @@ impl ClusterState {
     #[must_use]
     pub fn trait_mismatch(&self, id: JobId, traits: &Arc<NodeTraits>) -> Option<String> {
         let job = self.jobs.get(&id)?;
-        let host =
-            Host { lost: false, drains: false, ..Host::new(self.nodes.get(&job.node)?, Arc::clone(traits)) };
+        let host = NodeProfile {
+            lost: false,
+            drains: false,
+            ..NodeProfile::new(self.nodes.get(&job.node)?, Arc::clone(traits))
+        };
         let wanted = Amount { disk_mib: job.requirements().disk_mib.into(), ..Amount::default() };
         host.mismatch(job, &wanted).map(|why| why.to_string())
     }
 }
 
-impl Host {
-    pub(crate) fn of(state: &ClusterState, id: NodeId, node: &Node) -> Self {
+impl NodeProfile {
+    pub(crate) fn from_state(state: &ClusterState, id: NodeId, node: &Node) -> Self {
         Self::new(node, Arc::clone(state.traits_of(id)))
     }
 

@@ -73,9 +73,9 @@ impl fmt::Display for ReachedLimit {
 
 /// What counts towards limits, but is not in the state's counters: reservations, and a plan's placements.
 #[derive(Debug, Default)]
-pub(crate) struct Planned(BTreeMap<Scope, (u32, u32)>);
+pub(crate) struct PlannedUsage(BTreeMap<Scope, (u32, u32)>);
 
-impl Planned {
+impl PlannedUsage {
     pub(crate) fn add(&mut self, scopes: impl Iterator<Item = (Scope, Limits)>, jobs: i32, starts: u32) {
         for (scope, _) in scopes {
             let planned = self.0.entry(scope).or_default();
@@ -116,7 +116,7 @@ impl ClusterState {
     ) -> Option<ReachedLimit> {
         // Most jobs have no limits, and need not look at the reservations.
         self.start_limits(tenant, labels).next()?;
-        let mut planned = Planned::default();
+        let mut planned = PlannedUsage::default();
         for (id, _) in self.reservations.iter().filter(|(id, _)| **id != job) {
             let Some(other) = self.jobs.get(id) else { continue };
             planned.add(self.start_limits(&self.tenant(self.repo_of(id.run)), &other.labels), 1, 0);
@@ -128,7 +128,7 @@ impl ClusterState {
         &self,
         tenant: &Tenant,
         labels: &Labels,
-        planned: &Planned,
+        planned: &PlannedUsage,
         now: Timestamp,
     ) -> Option<ReachedLimit> {
         self.start_limits(tenant, labels).find_map(|(scope, limits)| {

@@ -13,7 +13,7 @@ use crate::limits::{MAX_CONTENTS, MAX_NAME_BYTES, MAX_TRAITS};
 pub const DEFAULT_POOL: &str = "default";
 
 /// The attributes that Troupe derives for each node.
-const DERIVED: [&str; 5] = ["name", "pool", "cpus", "memory_mib", "disk_mib"];
+const DERIVED_ATTRIBUTES: [&str; 5] = ["name", "pool", "cpus", "memory_mib", "disk_mib"];
 
 /// What a node announces about itself after it has registered.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ impl NodeTraits {
         for (name, value) in &self.attributes {
             check_word("attribute", name)?;
             check_count(&format!("bytes in the attribute {name}"), value.len(), MAX_NAME_BYTES)?;
-            if DERIVED.contains(&name.as_str()) {
+            if DERIVED_ATTRIBUTES.contains(&name.as_str()) {
                 return Err(format!("cannot set the attribute {name}: Troupe sets it"));
             }
         }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::account::scaled;
+use super::account::to_fixed_point;
 use super::{Count, Limits, Meter, Scope};
 use crate::{Account, ClusterState, Release, RepoId, Timestamp};
 
@@ -20,7 +20,8 @@ pub(crate) struct Usage {
 impl Usage {
     /// The share with the lowest rank goes next. `next` is the size of its next job.
     pub(crate) fn rank(self, weight: u32, next: u64) -> u64 {
-        self.average.clamp(scaled(self.size - self.size / 10), scaled(self.size + next)) / u64::from(weight)
+        self.average.clamp(to_fixed_point(self.size - self.size / 10), to_fixed_point(self.size + next))
+            / u64::from(weight)
     }
 }
 

@@ -80,8 +80,8 @@ impl Tally {
     }
 
     /// Counts a job that takes room on its node, or gives it back.
-    pub(crate) fn count_room(&mut self, sign: Sign, id: JobId, job: &Job) {
-        self.nodes.upsert(&job.node, |used| used.change(sign, &Amount::of(job)));
+    pub(crate) fn count_resources(&mut self, sign: Sign, id: JobId, job: &Job) {
+        self.nodes.upsert(&job.node, |used| used.change(sign, &Amount::required_by(job)));
         // Only first attempts can be preempted, so that every job finishes.
         if job.requirements().preemptible && job.attempts == 1 {
             let key = job.victim_key(id);

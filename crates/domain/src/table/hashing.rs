@@ -5,18 +5,18 @@ use std::hash::{Hash, Hasher};
 use siphasher::sip::SipHasher13;
 
 pub(crate) fn record_hash<K: Hash, V: Hash>(key: &K, value: &V) -> u64 {
-    let mut hasher = Buffered { inner: SipHasher13::new(), bytes: [0; 256], used: 0 };
+    let mut hasher = BufferedHasher { inner: SipHasher13::new(), bytes: [0; 256], used: 0 };
     (key, value).hash(&mut hasher);
     hasher.finish()
 }
 
-struct Buffered {
+struct BufferedHasher {
     inner: SipHasher13,
     bytes: [u8; 256],
     used: usize,
 }
 
-impl Buffered {
+impl BufferedHasher {
     #[cold]
     fn write_through(&mut self, bytes: &[u8]) {
         self.inner.write(&self.bytes[..std::mem::take(&mut self.used)]);
@@ -24,7 +24,7 @@ impl Buffered {
     }
 }
 
-impl Hasher for Buffered {
+impl Hasher for BufferedHasher {
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
         let Some(room) = self.bytes.get_mut(self.used..self.used + bytes.len()) else {

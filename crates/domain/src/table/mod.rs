@@ -76,7 +76,7 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
     }
 
     /// Some records in order, beginning with this key or the next greater one. Empty only if there is none.
-    pub(crate) fn some_from(&self, key: &K) -> &[(K, V)] {
+    pub(crate) fn leaf_from(&self, key: &K) -> &[(K, V)] {
         self.map.leaf_from(Bound::Included(key))
     }
 

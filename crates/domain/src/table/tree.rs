@@ -51,11 +51,11 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
             match node {
                 Node::Leaf(records) => {
                     let at = records.find(key).ok()?;
-                    return Some(&mut records.unshared()[at].1);
+                    return Some(&mut records.make_mut()[at].1);
                 }
                 Node::Branch(children) => {
                     let at = children.child(key);
-                    node = &mut children.unshared()[at].1;
+                    node = &mut children.make_mut()[at].1;
                 }
             }
         }

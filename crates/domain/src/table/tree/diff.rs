@@ -11,7 +11,7 @@ impl<K: Ord + Clone, V: Clone + PartialEq> Tree<K, V> {
         if self.root.is_shared_with(&old.root) {
             return;
         }
-        let (mut old, mut new) = (Walk::of(old), Walk::of(self));
+        let (mut old, mut new) = (Walk::new(old), Walk::new(self));
         loop {
             let meet =
                 || old.nodes.last().zip(new.nodes.last()).is_some_and(|(a, b)| a.0.is_shared_with(b.0));
@@ -52,7 +52,7 @@ struct Walk<'a, K, V> {
 }
 
 impl<'a, K: Ord + Clone, V: Clone> Walk<'a, K, V> {
-    fn of(tree: &'a Tree<K, V>) -> Self {
+    fn new(tree: &'a Tree<K, V>) -> Self {
         let path = std::iter::successors(Some(&tree.root), |node| match node {
             Node::Leaf(_) => None,
             Node::Branch(children) => children.first().map(|(_, child)| child),

@@ -14,7 +14,7 @@ pub(super) enum Node<K, V> {
 }
 
 /// The right part of a node that was split, with its lower bound.
-type Right<K, V> = Option<(K, Node<K, V>)>;
+type SplitOff<K, V> = Option<(K, Node<K, V>)>;
 
 impl<K: Ord + Clone, V: Clone> Node<K, V> {
     fn len(&self) -> usize {
@@ -75,18 +75,18 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    pub(super) fn insert(&mut self, key: K, value: V) -> (Option<V>, Right<K, V>) {
+    pub(super) fn insert(&mut self, key: K, value: V) -> (Option<V>, SplitOff<K, V>) {
         match self {
             Node::Leaf(records) => match records.find(&key) {
-                Ok(at) => (Some(std::mem::replace(&mut records.unshared()[at].1, value)), None),
+                Ok(at) => (Some(std::mem::replace(&mut records.make_mut()[at].1, value)), None),
                 Err(at) => {
                     (None, records.put(at, (key, value)).and_then(|right| with_bound(Node::Leaf(right))))
                 }
             },
             Node::Branch(children) => {
                 let at = children.child(&key);
-                let own = children.unshared();
-                let at = make_room(own, at, &key);
+                let own = children.make_mut();
+                let at = shift_to_neighbour(own, at, &key);
                 let (old, right) = own[at].1.insert(key, value);
                 let right = right.and_then(|right| children.put(at + 1, right));
                 (old, right.and_then(|right| with_bound(Node::Branch(right))))
@@ -98,11 +98,11 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         match self {
             Node::Leaf(records) => {
                 let at = records.find(key).ok()?;
-                Some(records.unshared().remove(at).1)
+                Some(records.make_mut().remove(at).1)
             }
             Node::Branch(children) => {
                 let at = children.child(key);
-                let old = children.unshared()[at].1.remove(key);
+                let old = children.make_mut()[at].1.remove(key);
                 if children[at].1.len() < WIDTH / 4 {
                     merge(children, at);
                 }
@@ -114,7 +114,11 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
 
 /// Makes room for a new key of a full leaf by using a neighbour, and returns the child that takes the key. Ids of the
 /// same millisecond arrive in random order. Splits alone would leave their leaves a third empty for good.
-fn make_room<K: Ord + Clone, V: Clone>(children: &mut [(K, Node<K, V>)], at: usize, key: &K) -> usize {
+fn shift_to_neighbour<K: Ord + Clone, V: Clone>(
+    children: &mut [(K, Node<K, V>)],
+    at: usize,
+    key: &K,
+) -> usize {
     let Node::Leaf(leaf) = &children[at].1 else { return at };
     let Some(Err(lower)) = (leaf.len() == WIDTH).then(|| leaf.find(key)) else { return at };
     if lower == WIDTH
@@ -127,13 +131,13 @@ fn make_room<K: Ord + Clone, V: Clone>(children: &mut [(K, Node<K, V>)], at: usi
     if let [.., (_, Node::Leaf(previous)), (bound, Node::Leaf(leaf))] = &mut children[..=at]
         && let moved @ 1.. = lower.min(WIDTH - previous.len())
     {
-        previous.unshared().extend(leaf.unshared().drain(..moved));
+        previous.make_mut().extend(leaf.make_mut().drain(..moved));
         *bound = if moved == lower { key.clone() } else { leaf[0].0.clone() };
     } else if let [(_, Node::Leaf(leaf)), (bound, Node::Leaf(next)), ..] = &mut children[at..]
         && let moved @ 1.. = (WIDTH - lower).min((WIDTH - next.len()).div_ceil(2))
     {
-        let next = next.unshared();
-        next.extend(leaf.unshared().drain(WIDTH - moved..));
+        let next = next.make_mut();
+        next.extend(leaf.make_mut().drain(WIDTH - moved..));
         next.rotate_right(moved);
         *bound = next[0].0.clone();
     }
@@ -148,7 +152,7 @@ fn child_of_bound<K: Ord, C>(children: &Slots<K, C>, bound: Bound<&K>) -> Option
 }
 
 /// A node with its lower bound, as its parent stores it.
-fn with_bound<K: Ord + Clone, V: Clone>(node: Node<K, V>) -> Right<K, V> {
+fn with_bound<K: Ord + Clone, V: Clone>(node: Node<K, V>) -> SplitOff<K, V> {
     Some((node.bound()?, node))
 }
 
@@ -159,11 +163,11 @@ fn merge<K: Ord + Clone, V: Clone>(children: &mut Slots<K, Node<K, V>>, at: usiz
         (pair[0].1.len() + pair[1].1.len() <= WIDTH).then_some(left)
     };
     if let Some(left) = fits(at).or_else(|| fits(at.checked_sub(1)?)) {
-        let children = children.unshared();
+        let children = children.make_mut();
         let (_, right) = children.remove(left + 1);
         match (&mut children[left].1, right) {
-            (Node::Leaf(left), Node::Leaf(right)) => left.unshared().extend(right.iter().cloned()),
-            (Node::Branch(left), Node::Branch(right)) => left.unshared().extend(right.iter().cloned()),
+            (Node::Leaf(left), Node::Leaf(right)) => left.make_mut().extend(right.iter().cloned()),
+            (Node::Branch(left), Node::Branch(right)) => left.make_mut().extend(right.iter().cloned()),
             _ => unreachable!("neighbours are of one kind"),
         }
     }

@@ -67,7 +67,7 @@ impl<K: Ord, V> Slots<K, V> {
 impl<K: Clone, V: Clone> Slots<K, V> {
     /// Copies the entries if clones share them.
     #[inline]
-    pub(super) fn unshared(&mut self) -> &mut ArrayVec<(K, V), WIDTH> {
+    pub(super) fn make_mut(&mut self) -> &mut ArrayVec<(K, V), WIDTH> {
         if !self.0.is_unique() {
             self.copy();
         }
@@ -87,7 +87,7 @@ impl<K: Clone, V: Clone> Slots<K, V> {
         if at == WIDTH {
             return Some([entry].into_iter().collect());
         }
-        let entries = self.unshared();
+        let entries = self.make_mut();
         if !entries.is_full() {
             entries.insert(at, entry);
             return None;
@@ -95,7 +95,7 @@ impl<K: Clone, V: Clone> Slots<K, V> {
         let cut = if at >= WIDTH / 4 * 3 { at } else { WIDTH / 2 };
         let mut right: Self = entries.drain(cut..).collect();
         match at.checked_sub(cut) {
-            Some(at) => right.unshared().insert(at, entry),
+            Some(at) => right.make_mut().insert(at, entry),
             None => entries.insert(at, entry),
         }
         Some(right)
