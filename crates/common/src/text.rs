@@ -30,18 +30,37 @@ pub fn relative(at: u64, now: u64) -> String {
     if at > now { format!("in {span}") } else { format!("{span} ago") }
 }
 
-/// At most `most` characters. The last is an ellipsis if some are left out.
+/// At most `max_chars` characters. The last is an ellipsis if some are left out.
 #[must_use]
-pub fn shorten(text: &str, most: usize) -> String {
-    match text.chars().nth(most) {
-        Some(_) => text.chars().take(most - 1).chain(['…']).collect(),
+pub fn shorten(text: &str, max_chars: usize) -> String {
+    match text.chars().nth(max_chars) {
+        Some(_) => text.chars().take(max_chars - 1).chain(['…']).collect(),
         None => text.to_owned(),
     }
+}
+
+/// Replaces each run of white space and control characters by one space, and trims the ends.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Removes what editors add to a file with a secret: a byte order mark and line ends. Spaces belong to the secret.
+#[must_use]
+pub fn trim_secret(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn secret_keeps_its_spaces_and_a_line_does_not() {
+        assert_eq!(trim_secret("\u{feff} a b \r\n"), " a b ");
+        assert_eq!(one_line(" a\r\n\0b "), "a b");
+    }
 
     #[test]
     fn units_change_at_their_limits() {

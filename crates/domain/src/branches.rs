@@ -1,5 +1,6 @@
-//! Patterns for refs in the settings of a cluster: the part of the workflows' filters that needs no regular
-//! expressions, because these patterns are matched while an entry is applied.
+//! Patterns for refs in the settings of a cluster: `*`, `**` and a leading `!`.
+
+use common::pattern::Dialect;
 
 const MAX_BYTES: usize = 255;
 
@@ -20,43 +21,12 @@ pub(crate) fn include(patterns: &[String], git_ref: &str) -> bool {
     let decides = |pattern: &&String| {
         let pattern = pattern.strip_prefix('!').unwrap_or(pattern);
         let prefix = if pattern.starts_with("refs/") { "" } else { "refs/heads/" };
-        git_ref.strip_prefix(prefix).is_some_and(|name| is_match(pattern.as_bytes(), name.as_bytes()))
+        git_ref.strip_prefix(prefix).is_some_and(|name| Dialect::Ref.matches(pattern, name))
     };
     match patterns.iter().rfind(decides) {
         Some(last) => !last.starts_with('!'),
         None => patterns.first().is_none_or(|first| first.starts_with('!')),
     }
-}
-
-/// Cost: O(pattern × name), however many stars there are.
-fn is_match(mut pattern: &[u8], name: &[u8]) -> bool {
-    // `ends[n]`: the pattern so far matches the first n bytes of the name.
-    let mut ends = vec![false; name.len() + 1];
-    ends[0] = true;
-    while let Some(first) = ends.iter().position(|end| *end) {
-        let later = first..name.len();
-        pattern = match pattern {
-            [] => return ends[name.len()],
-            [b'*', b'*', b'/', rest @ ..] => {
-                later.for_each(|at| ends[at + 1] |= name[at] == b'/');
-                rest
-            }
-            [b'*', b'*', rest @ ..] => {
-                ends[first..].fill(true);
-                rest
-            }
-            [b'*', rest @ ..] => {
-                later.for_each(|at| ends[at + 1] |= ends[at] && name[at] != b'/');
-                rest
-            }
-            [byte, rest @ ..] => {
-                later.rev().for_each(|at| ends[at + 1] = ends[at] && name[at] == *byte);
-                ends[first] = false;
-                rest
-            }
-        };
-    }
-    false
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ const MAX_BYTES: usize = 255;
 
 #[must_use]
 pub fn matches(pattern: &str, name: &str) -> bool {
-    pattern.strip_suffix('*').map_or(name == pattern, |start| name.starts_with(start))
+    common::pattern::Dialect::Prefix.matches(pattern, name)
 }
 
 /// Says what is wrong with a list of patterns.

@@ -89,10 +89,7 @@ impl Rules {
 
 /// Whether a repository is `OWNER/NAME`, or one of `OWNER/*`. Names have no case.
 fn matches(pattern: &str, name: &str) -> bool {
-    match pattern.strip_suffix("/*") {
-        Some(owner) => name.rsplit_once('/').is_some_and(|(known, _)| known.eq_ignore_ascii_case(owner)),
-        None => pattern.eq_ignore_ascii_case(name),
-    }
+    common::pattern::Dialect::Owner.matches(pattern, name)
 }
 
 #[cfg(test)]

@@ -10,17 +10,17 @@
 //! - Display names are not unique. Most payloads no longer have `username`, so `account_id` identifies a
 //!   person.
 
+use common::text::shorten;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
 use crate::activity::{Comment, reviewed};
-use crate::body::{Read, no_pull_request, no_run, not_asked_for, several};
+use crate::body::{Ids, Read, no_pull_request, no_run, not_asked_for, several};
 use crate::event::{Action, Commit, Event, Person, PullRequest, RefKind, Repository, Side, line};
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs;
 use crate::status::{self, Request, State, Status};
-use crate::whole::Ids;
 use crate::{Rejected, What};
 
 /// The JSON paths of ids in the payload.
@@ -285,7 +285,7 @@ pub(crate) fn status(status: &Status<'_>) -> Request {
         "key": status::name(status.context, 40),
         "state": state,
         "name": status::name(status.context, 255),
-        "description": status::cut(status.description, 255),
+        "description": shorten(status.description, 255),
         "url": status.target_url,
     });
     let repository = status::parts(status.repository);

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use crate::error::malformed;
 use crate::event::{Person, Repository};
 use crate::json::{List, Object};
 use crate::{Rejected, What};
@@ -24,11 +25,6 @@ pub(crate) fn json<'a>(content_type: &str, body: &'a [u8]) -> Result<Cow<'a, [u8
     payload
         .map(|(_, value)| Cow::Owned(value.into_owned().into_bytes()))
         .ok_or_else(|| malformed("the form has no field payload"))
-}
-
-pub(crate) fn malformed(why: impl ToString) -> Rejected {
-    // The parser quotes names and values, however long they are.
-    Rejected::Malformed { why: why.to_string().chars().take(1000).collect() }
 }
 
 pub(crate) fn no_run(reason: impl Into<String>) -> What {
@@ -67,4 +63,13 @@ pub(crate) fn several<T: Default>(
 /// The beginning of a foreign text, for use in a message.
 pub(crate) fn shown(text: &str) -> String {
     text.chars().take(80).collect()
+}
+
+/// JSON pointers to the ids that GitHub's payload has, for forges with another format. The first pointer that
+/// exists is used.
+#[derive(Default)]
+pub(crate) struct Ids {
+    pub(crate) sender: &'static [&'static str],
+    pub(crate) repository: &'static [&'static str],
+    pub(crate) owner: &'static [&'static str],
 }

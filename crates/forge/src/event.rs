@@ -299,3 +299,12 @@ pub(crate) fn labels(names: impl Iterator<Item = Text>) -> Vec<String> {
 pub(crate) fn line(text: &str) -> String {
     text.lines().next().unwrap_or_default().chars().take(MAX_TITLE).collect()
 }
+
+/// The result of a webhook, or of one of its events.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum What {
+    /// An event that may start workflows.
+    Event(Event),
+    /// The reason why no run can follow, for the answer to the forge.
+    NoRun(String),
+}

@@ -5,7 +5,8 @@
 
 use serde::Deserialize;
 
-use crate::body::{Read, malformed, shown};
+use crate::body::{Read, shown};
+use crate::error::malformed;
 use crate::event::{Commit, Event, Person, Repository};
 use crate::json::Text;
 use crate::refs::{self, CommitId};

@@ -7,6 +7,7 @@
 //! - The head repository of a pull request is null when it was deleted.
 //! - Comments on pull requests are events of issues.
 
+use common::text::shorten;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -138,7 +139,7 @@ pub(crate) fn hub_status(status: &Status<'_>, longest_description: usize) -> Val
     json!({
         "state": state,
         "target_url": status.target_url,
-        "description": status::cut(status.description, longest_description),
+        "description": shorten(status.description, longest_description),
         "context": status::name(status.context, 255),
     })
 }

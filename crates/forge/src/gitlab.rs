@@ -17,18 +17,19 @@
 
 mod activity;
 
+use common::text::shorten;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::activity::reviewed;
-use crate::body::{Read, malformed, no_pull_request};
+use crate::body::{Ids, Read, no_pull_request};
+use crate::error::malformed;
 use crate::event::{
     Action, ChangedPaths, Commit, Event, Person, PullRequest, Push, Repository, Side, labels, line,
 };
 use crate::json::{self, Flag, List, Number, Object, Paths, Text};
 use crate::refs::{self, CommitId};
 use crate::status::{self, Request, State, Status};
-use crate::whole::Ids;
 use crate::{Rejected, What};
 
 /// The JSON paths of ids in the payload.
@@ -310,7 +311,7 @@ pub(crate) fn status(status: &Status<'_>) -> Request {
     let mut body = json!({
         "state": state,
         "name": status::name(status.context, 255),
-        "description": status::cut(status.description, 255),
+        "description": shorten(status.description, 255),
     });
     if status.target_url.len() <= 255 {
         body["target_url"] = status.target_url.into();

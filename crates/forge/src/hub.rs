@@ -7,7 +7,8 @@ pub(crate) mod activity;
 
 use serde::Deserialize;
 
-use crate::body::{Read, malformed};
+use crate::body::Read;
+use crate::error::malformed;
 use crate::event::{ChangedPaths, Commit, Event, Person, Push, Repository, labels};
 use crate::json::{self, Flag, List, Number, Object, Paths, Text};
 use crate::refs::{self, CommitId};

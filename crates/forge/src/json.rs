@@ -11,7 +11,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use crate::Rejected;
-use crate::body::malformed;
+use crate::error::malformed;
 
 /// Limits a text, in bytes. This is the longest path on Linux, and longer than any ref.
 const MAX_TEXT: usize = 4096;

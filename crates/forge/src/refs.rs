@@ -1,7 +1,8 @@
 //! Checks names of refs and commit ids from outside. Only names that git cannot mistake for anything else
 //! pass.
 
-use crate::body::{malformed, no_run, shown};
+use crate::body::{no_run, shown};
+use crate::error::malformed;
 use crate::event::{Event, Push, RefChange, RefKind};
 use crate::{Rejected, What};
 

@@ -9,16 +9,16 @@
 //! - The test of a webhook is `diagnostics:ping`. Its body names no repository.
 //! - Failed webhooks are not repeated.
 
+use common::text::shorten;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::activity::{Comment, reviewed};
-use crate::body::{Read, no_pull_request, no_run, not_asked_for, several};
+use crate::body::{Ids, Read, no_pull_request, no_run, not_asked_for, several};
 use crate::event::{Action, Commit, Event, Person, PullRequest, Repository, Side, line};
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs::{self, CommitId};
 use crate::status::{self, Request, State, Status, Unsendable};
-use crate::whole::Ids;
 use crate::{Rejected, What};
 
 /// The JSON paths of ids in the payload.
@@ -301,7 +301,7 @@ pub(crate) fn status(status: &Status<'_>) -> Result<Request, Unsendable> {
         "key": status::name(status.context, 255),
         "state": state,
         "name": status::name(status.context, 255),
-        "description": status::cut(status.description, 255),
+        "description": shorten(status.description, 255),
         "url": status.target_url,
     });
     let (project, repository) = (status::part(project), status::part(repository));

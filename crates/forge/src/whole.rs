@@ -11,6 +11,7 @@ use flate2::Compression;
 use flate2::write::ZlibEncoder;
 use serde_json::{Map, Value, json};
 
+use crate::body::Ids;
 use crate::shortened::{Reader, Unread};
 use crate::{Forge, bitbucket, gitlab};
 
@@ -18,15 +19,6 @@ use crate::{Forge, bitbucket, gitlab};
 const MAX_BYTES: usize = 1 << 20;
 /// The list lengths to try, one after the other, until the payload is small enough.
 const LENGTHS: [usize; 7] = [usize::MAX, 1000, 300, 100, 30, 10, 3];
-
-/// JSON pointers to the ids that GitHub's payload has, for forges with another format. The first pointer that
-/// exists is used.
-#[derive(Default)]
-pub(crate) struct Ids {
-    pub(crate) sender: &'static [&'static str],
-    pub(crate) repository: &'static [&'static str],
-    pub(crate) owner: &'static [&'static str],
-}
 
 /// The payload as JSON in a zlib stream. Empty when it is not an object or cannot be made small enough.
 ///

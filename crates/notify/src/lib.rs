@@ -41,7 +41,7 @@ pub struct Failure {
 impl Failure {
     /// A failure that may pass.
     pub fn temporary(why: impl std::fmt::Display) -> Self {
-        let why = message::one_line(&why.to_string()).chars().take(500).collect();
+        let why = common::text::one_line(&why.to_string()).chars().take(500).collect();
         Self { why, retry_after: Some(Duration::ZERO) }
     }
 }

@@ -108,7 +108,7 @@ impl Mailer {
         let unread =
             |error| invalid("mail.password_file", format!("failed to read {}: {error}", path.display()));
         let text = std::fs::read_to_string(path).map_err(unread)?;
-        match text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']) {
+        match common::text::trim_secret(&text) {
             "" => Err(invalid("mail.password_file", format!("{} is empty", path.display()))),
             password => Ok(Some(Credentials::new(self.user.clone(), password.to_owned()))),
         }

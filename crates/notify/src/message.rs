@@ -1,6 +1,7 @@
 //! What a message says, for people and for programs. Pure.
 
 use chrono::{DateTime, SecondsFormat, Utc};
+use common::text::one_line;
 use domain::{JobId, Notification, NotificationId, Outcome};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -106,9 +107,4 @@ impl Message {
 fn for_chat(text: &str) -> String {
     let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     escaped.replace('@', "@\u{200b}").replace("](", "]\u{200b}(")
-}
-
-pub(crate) fn one_line(text: &str) -> String {
-    let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
-    words.collect::<Vec<_>>().join(" ")
 }

@@ -73,7 +73,11 @@ pub(crate) async fn send(
 
 async fn refusal(answer: Response, url: &str, secret: &str) -> Failure {
     let status = answer.status();
-    let asked = answer.headers().get("retry-after").and_then(|value| seconds_or_date(value.to_str().ok()?));
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let asked = answer
+        .headers()
+        .get("retry-after")
+        .and_then(|value| common::retry_after::parse(value.to_str().ok()?, now));
     let retry_after = (status != StatusCode::GONE).then(|| asked.unwrap_or_default().min(MAX_RETRY_AFTER));
     let mut said = match status.is_redirection() {
         true => "redirects are not followed; put the final URL into the rule".to_owned(),
@@ -86,9 +90,4 @@ async fn refusal(answer: Response, url: &str, secret: &str) -> Failure {
     }
     let why = format!("the receiver answered {}: {said}", status.as_u16());
     Failure { retry_after, ..Failure::temporary(why.trim_end_matches([':', ' '])) }
-}
-
-fn seconds_or_date(text: &str) -> Option<Duration> {
-    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
-    text.parse().ok().map(Duration::from_secs).or_else(until_date)
 }

@@ -3,14 +3,14 @@
 //! repeats it. `[]` matches one character of a set. `\` escapes the next character. A pattern with `!` in front
 //! excludes what earlier patterns included.
 
-use regex::Regex;
+use common::pattern::Dialect;
 
-/// In bytes. Each pattern becomes a regular expression. Limits how many are in a file: `compile::check`.
+/// Matching takes time in proportion to a pattern's length. `compile::check` limits their number.
 pub const MAX_BYTES: usize = 255;
 
 /// The patterns in order. The flag is false for those that begin with `!`.
 #[derive(Debug, Clone, Default)]
-pub struct Filter(Vec<(bool, Regex)>);
+pub struct Filter(Vec<(bool, String)>);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid pattern {pattern:?}: {why}")]
@@ -28,9 +28,9 @@ impl Filter {
             if pattern.len() > MAX_BYTES {
                 return Err(invalid(format!("it has {} bytes, the limit is {MAX_BYTES}", pattern.len())));
             }
-            let (lets_in, text) = pattern.strip_prefix('!').map_or((true, pattern), |rest| (false, rest));
-            let regex = translate(text).map_err(invalid)?;
-            Ok((lets_in, Regex::new(&regex).map_err(|e| invalid(e.to_string()))?))
+            let (includes, text) = pattern.strip_prefix('!').map_or((true, pattern), |rest| (false, rest));
+            Dialect::Workflow.check(text).map_err(|error| invalid(error.to_string()))?;
+            Ok((includes, text.to_owned()))
         };
         patterns.into_iter().map(read).collect::<Result<_, _>>().map(Self)
     }
@@ -38,59 +38,12 @@ impl Filter {
     /// Whether the last matching pattern includes the name.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
-        self.0.iter().rev().find(|(_, regex)| regex.is_match(name)).is_some_and(|(lets_in, _)| *lets_in)
+        self.0
+            .iter()
+            .rev()
+            .find(|(_, pattern)| Dialect::Workflow.matches(pattern, name))
+            .is_some_and(|(includes, _)| *includes)
     }
-}
-
-fn translate(pattern: &str) -> Result<String, String> {
-    let mut regex = String::from("(?s)^(?:");
-    let mut chars = pattern.chars().peekable();
-    let mut repeatable = false;
-    while let Some(c) = chars.next() {
-        match c {
-            '*' if chars.peek() == Some(&'*') => {
-                chars.next();
-                // `**/` also matches nothing, so that `**/x` matches `x`.
-                let piece = if chars.peek() == Some(&'/') {
-                    chars.next();
-                    "(?:.*/)?"
-                } else {
-                    ".*"
-                };
-                // A repeated piece matches nothing more, but would be slow.
-                if !regex.ends_with(piece) {
-                    regex.push_str(piece);
-                }
-            }
-            '*' => regex.push_str("[^/]*"),
-            '?' | '+' if repeatable => regex.push(c),
-            '?' | '+' => return Err(format!("{c} must follow a character")),
-            '[' => {
-                let mut set = String::new();
-                loop {
-                    match chars.next() {
-                        Some(']') => break,
-                        Some(c) => set.push(c),
-                        None => return Err("[ is not closed".to_owned()),
-                    }
-                }
-                if set.is_empty() || !set.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
-                    return Err("[] must contain letters, digits or ranges".to_owned());
-                }
-                regex.push('[');
-                regex.push_str(&set);
-                regex.push(']');
-            }
-            '\\' => {
-                let next = chars.next().ok_or("\\ must not be the last character")?;
-                regex.push_str(&regex::escape(&next.to_string()));
-            }
-            other => regex.push_str(&regex::escape(&other.to_string())),
-        }
-        repeatable = !matches!(c, '*' | '?' | '+');
-    }
-    regex.push_str(")$");
-    Ok(regex)
 }
 
 #[cfg(test)]

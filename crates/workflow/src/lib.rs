@@ -47,8 +47,7 @@ mod yaml;
 
 pub use built_in::input_names;
 pub use compile::{
-    NoFiles, check_artifacts, digest_of_action, directory_of, late_action, lint, mebibytes, title_of,
-    warnings,
+    NoFiles, check_artifacts, digest_of_action, late_action, lint, mebibytes, title_of, warnings,
 };
 pub use diagnostic::{At, Diagnostic, Kind};
 pub use expand::{
@@ -58,5 +57,5 @@ pub use expand::{
 pub use filter::{Filter, InvalidPattern};
 pub use image_hint::image_hint;
 pub use read::read;
-pub use remote::Remote;
+pub use remote::{Remote, directory_of};
 pub use variants::{Variant, variants};

@@ -10,11 +10,10 @@ use domain::ActionSource;
 use sha2::{Digest, Sha256};
 
 use crate::budget::Budget;
-use crate::compile::directory_of;
 use crate::diagnostic::{At, Diagnostic};
 use crate::model::{ActionFile, Files, Pinned, Workflow, action};
 use crate::read::read_all;
-use crate::remote::Remote;
+use crate::remote::{Remote, directory_of};
 
 /// Each file needs a request to git.
 const MAX_FILES: usize = 512;

@@ -45,6 +45,21 @@ impl Remote {
     }
 }
 
+/// The path in `uses: ./path` or `$/path`, which is in the same repository.
+fn own_path(uses: &str) -> Option<&str> {
+    uses.strip_prefix("./").or_else(|| uses.strip_prefix("$/"))
+}
+
+/// The directory in the repository that `uses` names. None if it names something elsewhere or a path outside
+/// the repository.
+#[must_use]
+pub fn directory_of(uses: &str) -> Option<String> {
+    let path = own_path(uses)?;
+    let parts: Vec<_> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+    let fine = |part: &&str| *part != ".." && !part.contains(char::is_control);
+    parts.iter().all(fine).then(|| parts.join("/"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

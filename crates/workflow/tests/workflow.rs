@@ -437,7 +437,7 @@ fn invalid_x_troupe_settings_are_refused_with_their_place() {
             "5:27: x-troupe.resources.memory is \"15\", expected a whole number of MiB",
         ),
         ("resources: {memory: 4097Gi}", "5:27: x-troupe.resources.memory is"),
-        ("resources: {memory: 2GB}", "5:27: x-troupe.resources.memory is"),
+        ("resources: {memory: 2GHz}", "5:27: x-troupe.resources.memory is"),
         ("artifacts: {path: x}", "5:18: x-troupe.artifacts is a map, expected a single value"),
         (
             "artifacts:\n  - good\n  - /etc/passwd",

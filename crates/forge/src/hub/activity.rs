@@ -91,7 +91,7 @@ pub(crate) fn read(event: &str, json: &[u8]) -> Result<What, Rejected> {
     let Some(about) = get(field) else {
         return Ok(no_run(format!("event {event:?} does not contain its {field}")));
     };
-    if let Some(why) = starts_nothing(*kind, action, (&texts, about)) {
+    if let Some(why) = starts_nothing(*kind, action, &texts, about) {
         return Ok(no_run(format!("event {event:?}: {why}")));
     }
     let titled = get("issue").or_else(|| get("discussion")).unwrap_or(about);
@@ -119,7 +119,7 @@ fn action(kind: EventKind, name: &str) -> &str {
 }
 
 /// Why no workflow runs for an event, by GitHub's rules and to prevent that runs cause each other for ever.
-fn starts_nothing(kind: EventKind, action: &str, (texts, about): (&Texts, &About)) -> Option<&'static str> {
+fn starts_nothing(kind: EventKind, action: &str, texts: &Texts, about: &About) -> Option<&'static str> {
     let is_of_actions = about.app.0.as_ref().is_some_and(|app| &*app.slug == "github-actions");
     match kind {
         EventKind::Status if texts.context.starts_with(OWN_STATUS) => Some("the status is Troupe's own"),

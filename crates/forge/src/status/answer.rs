@@ -1,6 +1,9 @@
 //! Interprets a forge's answer to a commit status.
 
-use std::time::UNIX_EPOCH;
+use std::time::Duration;
+
+use common::retry_after;
+use common::text::one_line;
 
 use crate::body::shown;
 use crate::{Forge, Headers};
@@ -32,8 +35,9 @@ pub enum Next {
 #[must_use]
 pub fn next(forge: Forge, code: u16, headers: &dyn Headers, body: &[u8], now: u64) -> Next {
     let said = String::from_utf8_lossy(&body[..body.len().min(1000)]);
-    let never =
-        |what: &str| Next::Never { why: format!("{code} from {}: {what}: {}", forge.as_str(), line(&said)) };
+    let never = |what: &str| Next::Never {
+        why: format!("{code} from {}: {what}: {}", forge.as_str(), shown(&one_line(&said))),
+    };
     let wait = wait(headers, now);
     match code {
         200..=299 => Next::Done,
@@ -63,16 +67,12 @@ pub fn next(forge: Forge, code: u16, headers: &dyn Headers, body: &[u8], now: u6
 
 /// How long the forge asks to wait, in seconds.
 fn wait(headers: &dyn Headers, now: u64) -> Option<u64> {
-    let asked = headers.get("retry-after").and_then(|text| seconds_or_date(text, now));
-    asked.or_else(|| used_up(headers, now)).map(|seconds| seconds.min(LONGEST_WAIT))
-}
-
-fn seconds_or_date(text: &str, now: u64) -> Option<u64> {
-    let text = text.trim();
-    text.parse().ok().or_else(|| {
-        let date = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
-        Some(date.as_secs().saturating_sub(now))
-    })
+    let asked =
+        headers.get("retry-after").and_then(|text| retry_after::parse(text, Duration::from_secs(now)));
+    asked
+        .map(|wait| wait.as_secs())
+        .or_else(|| used_up(headers, now))
+        .map(|seconds| seconds.min(LONGEST_WAIT))
 }
 
 /// The seconds until a used-up rate limit is reset. Knows the headers of GitHub and GitLab.
@@ -82,11 +82,4 @@ fn used_up(headers: &dyn Headers, now: u64) -> Option<u64> {
         .filter(|(left, _)| headers.get(left).is_some_and(|left| left.trim() == "0"))
         .find_map(|(_, end)| headers.get(end)?.trim().parse::<u64>().ok())
         .map(|end| end.saturating_sub(now))
-}
-
-/// The answer on one line.
-fn line(said: &str) -> String {
-    let words: Vec<&str> =
-        said.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty()).collect();
-    shown(&words.join(" "))
 }

@@ -3,16 +3,17 @@
 //! Pure. The format of each forge is in the module of that forge.
 
 mod answer;
+mod dispatch;
 
 use std::fmt;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
-use crate::refs::CommitId;
-use crate::{Forge, bitbucket, gitea, github, gitlab, stash};
+use crate::Forge;
 
 pub use answer::{Next, next};
+pub use dispatch::request;
 
 /// The state of the build of a commit. Not every forge distinguishes all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -79,38 +80,6 @@ pub enum Unsendable {
     Field { field: &'static str, expected: &'static str },
 }
 
-/// Builds the request for a status.
-pub fn request(status: &Status<'_>) -> Result<Request, Unsendable> {
-    if CommitId::read(status.commit).or_empty().is_empty() {
-        return Err(field("commit", "40 or 64 hexadecimal digits"));
-    }
-    let web = |url: &str| url.starts_with("https://") || url.starts_with("http://");
-    if !web(status.api_url) {
-        return Err(field("api_url", "http:// or https://"));
-    }
-    if !web(status.target_url) {
-        return Err(field("target_url", "http:// or https://"));
-    }
-    if status.token.is_empty() || !status.token.bytes().all(|b| b.is_ascii_graphic()) {
-        return Err(field("token", "letters, digits and signs without spaces"));
-    }
-    if status.context.trim().is_empty() {
-        return Err(field("context", "a name"));
-    }
-    let parts: Vec<&str> = status.repository.split('/').collect();
-    if parts.len() < 2 || parts.iter().any(|part| ["", ".", ".."].contains(part)) {
-        return Err(field("repository", "owner/name"));
-    }
-    match status.forge {
-        Forge::GitHub => Ok(github::status(status)),
-        Forge::Gitea | Forge::Forgejo => Ok(gitea::status(status)),
-        Forge::GitLab => Ok(gitlab::status(status)),
-        Forge::Bitbucket => Ok(bitbucket::status(status)),
-        Forge::BitbucketDataCenter => stash::status(status),
-        forge @ (Forge::Gogs | Forge::Generic) => Err(Unsendable::NoStatuses { forge }),
-    }
-}
-
 pub(crate) fn field(field: &'static str, expected: &'static str) -> Unsendable {
     Unsendable::Field { field, expected }
 }
@@ -147,14 +116,6 @@ pub(crate) fn part(text: &str) -> String {
 /// Encodes a repository's name as several segments of a path.
 pub(crate) fn parts(repository: &str) -> String {
     repository.split('/').map(part).collect::<Vec<_>>().join("/")
-}
-
-/// Cuts a text to `most` characters. An ellipsis marks the cut.
-pub(crate) fn cut(text: &str, most: usize) -> String {
-    if text.chars().count() <= most {
-        return text.to_owned();
-    }
-    text.chars().take(most - 1).chain(['\u{2026}']).collect()
 }
 
 /// Cuts a name to `most` characters (at least 17) and keeps it unique by a digest.

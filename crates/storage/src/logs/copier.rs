@@ -82,8 +82,11 @@ pub struct SpoolCopier {
 impl SpoolCopier {
     /// Opens the log where an earlier process left it. Passes all earlier events to `seen`.
     pub(super) fn open(
-        (log_path, journal_path, spool_path): (PathBuf, PathBuf, PathBuf),
-        (limits, filter): (Limits, Option<Filter>),
+        log_path: PathBuf,
+        journal_path: PathBuf,
+        spool_path: PathBuf,
+        limits: Limits,
+        filter: Option<Filter>,
         written: watch::Sender<Written>,
         seen: &mut dyn FnMut(Event),
     ) -> Result<Self, Error> {

@@ -4,15 +4,17 @@
 //! secret or command. Pieces that share a secret leave together as a [`Group`], so that after a restart,
 //! copying resumes after a group and never inside a secret.
 
+mod execute;
+
 use std::collections::VecDeque;
 
-use domain::{Annotation, Release, Timestamp};
+use domain::{Release, Timestamp};
 use workflow::steps::commands::{self, Command};
 
 use super::Listening;
 use super::frame::Stream;
 use super::mask::{self, Mask, State};
-use super::problems::{Problems, warning};
+use super::problems::Problems;
 use super::scan::{Cover, Line, Scan, shown};
 
 /// Maximum length of a command, in bytes.
@@ -23,10 +25,6 @@ const MAX_HELD: usize = 512 * 1024;
 const MIN_BEGINNING: u64 = 4;
 /// No part of an annotation is cut to fewer bytes.
 const MIN_CUT: usize = 255;
-/// Maximum number of masks that a job may add, because each one rebuilds the automaton.
-const MAX_ADDED: usize = 500;
-/// Maximum number of annotations per level and order. No more are stored for a step.
-const MAX_TOLD: usize = 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Piece {
@@ -82,22 +80,6 @@ impl Filter {
     /// Why some secret cannot be masked. If set, no more output may be shown.
     pub(super) fn unmasked(&self) -> Option<&str> {
         self.unmasked.as_deref()
-    }
-
-    /// Applies a command that was found before a restart.
-    pub fn remember(&mut self, command: &Command) {
-        match command {
-            Command::Mask(secret) => self.learn(secret),
-            Command::Stop(token) => self.stopped = Some(token.clone()).filter(|token| !token.is_empty()),
-            // It has worked before.
-            Command::Matchers { add, remove } => drop(self.problems.change(add, remove)),
-            _ => {}
-        }
-    }
-
-    /// Ends an order. `::stop-commands::` does not apply to the next one.
-    pub(super) fn order_is_over(&mut self) {
-        self.stopped = None;
     }
 
     /// Continues in the middle of a line after a restart.
@@ -217,105 +199,6 @@ impl Filter {
         heard.extend(found.and_then(|found| self.annotate(found)).map(|command| (spool_end, command)));
     }
 
-    /// Handles a complete line that starts like a command. `ending` is the length of its line end. Returns false if
-    /// it is plain text after all.
-    fn obey(&mut self, of: usize, ending: u64, spool_end: u64, heard: &mut Vec<Heard>) -> bool {
-        let scan = &mut self.streams[of];
-        let text = std::mem::take(&mut scan.text);
-        scan.line = Line::Head;
-        let (to, from) = (scan.pos - ending, scan.pos - ending - text.len() as u64);
-        let line = String::from_utf8_lossy(&text);
-        let line = line.trim_end_matches('\r');
-        if let Some(token) = &self.stopped {
-            let resumes = commands::resumes(line, token);
-            if resumes {
-                scan.commands.push_back((from, scan.pos));
-                self.stopped = None;
-                heard.push((spool_end, Command::Stop(String::new())));
-            }
-            return resumes;
-        }
-        let Some(command) = commands::parse(line) else { return false };
-        scan.commands.push_back((from, scan.pos));
-        match &command {
-            Command::Debug if !self.debug => scan.cover(Cover { from, to: scan.pos, gone: true }),
-            Command::Mask(secret) => {
-                // With properties, the value is somewhere in the line.
-                let value = commands::masked_bytes(&text).unwrap_or(text.len()) as u64;
-                if value > 0 {
-                    scan.cover(Cover { from: to - value, to, gone: false });
-                }
-                self.add_mask(secret);
-            }
-            Command::Stop(token) => self.stopped = Some(token.clone()).filter(|token| !token.is_empty()),
-            _ => {}
-        }
-        heard.extend(self.for_journal(command).map(|command| (spool_end, command)));
-        true
-    }
-
-    /// What the journal stores of a command. While a node may go back to release 0.2, only what that can read.
-    fn for_journal(&mut self, command: Command) -> Option<Command> {
-        let is_old = self.release < Release::THIRD;
-        let changed = match command {
-            Command::Debug | Command::Shown => return None,
-            Command::Annotate(said) => return self.annotate(said),
-            Command::Env(..) if is_old => return Some(Command::Refused("set-env")),
-            Command::Path(_) if is_old => return Some(Command::Refused("add-path")),
-            Command::AddMatcher(_) | Command::RemoveMatcher { .. } if is_old => return None,
-            Command::AddMatcher(file) => self
-                .problems
-                .add(&file)
-                .map_err(|why| format!("cannot use the problem matchers in {file}: {why}")),
-            Command::RemoveMatcher { owner, file } => self
-                .problems
-                .remove(&owner, &file)
-                .map_err(|why| format!("cannot remove problem matchers: {why}")),
-            other => return Some(other),
-        };
-        changed.map_or_else(|why| self.annotate(warning(format!("{:.1000}", self.words(&why)))), Some)
-    }
-
-    /// None if the order has enough annotations of this level.
-    fn annotate(&mut self, annotation: Annotation) -> Option<Command> {
-        let told = &mut self.told[annotation.level as usize];
-        *told += 1;
-        (*told <= MAX_TOLD).then_some(Command::Annotate(annotation))
-    }
-
-    fn learn(&mut self, secret: &str) {
-        let why = match self.mask.add(secret) {
-            Ok(new) => {
-                self.added += usize::from(new);
-                (self.added > MAX_ADDED)
-                    .then(|| format!("the job asks to mask more than {MAX_ADDED} values (add-mask)"))
-            }
-            Err(mask::NoRoom) => Some(format!(
-                "the secrets and the values to mask (add-mask) take more than {} bytes in all encodings that are masked",
-                mask::MAX_BYTES
-            )),
-        };
-        self.unmasked = self.unmasked.take().or(why);
-    }
-
-    fn add_mask(&mut self, secret: &str) {
-        self.learn(secret);
-        for scan in &mut self.streams {
-            // The automaton has changed, so bytes that may start a secret are read again.
-            let recent = std::mem::take(&mut scan.recent);
-            scan.state = State::default();
-            for (at, byte) in recent.iter().enumerate() {
-                let found = self.mask.next(&mut scan.state, *byte) as u64;
-                let to = scan.pos - (recent.len() - at - 1) as u64;
-                if found > 0 {
-                    scan.cover(Cover { from: to - found, to, gone: false });
-                }
-            }
-            let held = self.mask.held(scan.state);
-            scan.recent = recent[recent.len() - held..].to_vec();
-        }
-    }
-
     /// Returns the groups that can be written now.
     pub(super) fn ready(&mut self) -> Vec<Group> {
         let known = [self.streams[0].known(&self.mask), self.streams[1].known(&self.mask)];
@@ -386,6 +269,7 @@ impl Filter {
 #[cfg(test)]
 mod tests {
     use super::super::scan::MASKED;
+    use super::execute::MAX_ADDED;
     use super::*;
 
     /// Filters pieces of both streams. Returns the output of each stream, the groups and the commands.

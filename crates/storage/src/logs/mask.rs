@@ -1,5 +1,8 @@
 //! Finds secrets in a stream of bytes, however it is split into pieces. Uses the Aho-Corasick algorithm
 //! (1975).
+//!
+//! The crate `aho-corasick` does not expose the depth of a state. The filter needs it to hold back exactly the bytes
+//! that may start a secret. Holding back the length of the longest secret instead would delay live output.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

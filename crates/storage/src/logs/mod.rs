@@ -136,10 +136,10 @@ impl LogStore {
         seen: &mut dyn FnMut(Event),
     ) -> Result<SpoolCopier, Error> {
         let (sender, _) = watch::channel(Written::default());
-        let paths = (self.log_path(attempt), self.attempt_dir(attempt).join(Self::JOURNAL), spool.to_owned());
+        let (log, journal) = (self.log_path(attempt), self.attempt_dir(attempt).join(Self::JOURNAL));
         let filter = listening.map(filter::Filter::new);
         let limits = Limits { output: self.cap_bytes, events };
-        let copier = SpoolCopier::open(paths, (limits, filter), sender.clone(), seen)?;
+        let copier = SpoolCopier::open(log, journal, spool.to_owned(), limits, filter, sender.clone(), seen)?;
         // The copier may have truncated the log.
         self.indexes.forget(attempt);
         self.lock().insert(attempt, sender);

@@ -7,7 +7,6 @@ use workflow::steps::commands::{self, Command};
 
 /// Enough for a path and the word after it.
 const HEAD_BYTES: usize = 256;
-const ESCAPE: u8 = 0x1b;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
@@ -30,8 +29,7 @@ impl Severity {
             },
             _ => {
                 let head = &line[..line.len().min(HEAD_BYTES)];
-                let level = if head.contains(&ESCAPE) { guess(&without_escapes(head)) } else { guess(head) };
-                level.map(Self::Guessed)
+                guess(&common::ansi::strip(head)).map(Self::Guessed)
             }
         }
     }
@@ -64,17 +62,6 @@ fn of_label(word: &[u8]) -> Option<Level> {
 fn first_word(text: &[u8]) -> (&[u8], &[u8]) {
     let text = text.trim_ascii_start();
     text.split_at(text.iter().position(|byte| *byte <= b' ').unwrap_or(text.len()))
-}
-
-/// Sequences for colours end with a letter.
-fn without_escapes(text: &[u8]) -> Vec<u8> {
-    let (mut plain, mut within) = (text.to_vec(), false);
-    plain.retain(|byte| {
-        let is_hidden = within || *byte == ESCAPE;
-        within = is_hidden && !byte.is_ascii_alphabetic();
-        !is_hidden
-    });
-    plain
 }
 
 #[cfg(test)]

@@ -10,10 +10,8 @@ use crate::filter::{Filter, MAX_BYTES};
 use crate::library::{Used, seen_from};
 use crate::model::{Call, Job, Located, Patterns, Permissions, Pinned, Trigger, Work, Workflow, calls};
 use crate::remote::Remote;
-use crate::schema::{Definition, WholeExpression, whole_expressions};
-use crate::template::Template;
 
-/// Each pattern becomes a regular expression, so both their number and their length are limited.
+/// Each pattern is tried on every changed file, so both their number and their length are limited.
 const MAX_PATTERNS: usize = 100;
 
 /// Events that never start a workflow, and why.
@@ -23,7 +21,8 @@ const NEVER: [(&str, &str); 2] = [
 ];
 
 pub(crate) fn check(
-    (workflow, source): (&Workflow, Option<&ActionSource>),
+    workflow: &Workflow,
+    source: Option<&ActionSource>,
     files: &Used<'_>,
     c: &mut Complaints,
 ) {
@@ -52,7 +51,7 @@ pub(crate) fn check(
     missing.into_iter().for_each(|(at, why)| c.unsupported(at, why));
     if is_complete {
         // A called workflow that asks for more permissions than its caller has does not get them.
-        calls((workflow, source), files, &Permissions::WriteAll).into_iter().for_each(|one| c.add(one));
+        calls(workflow, source, files, &Permissions::WriteAll).into_iter().for_each(|one| c.add(one));
     }
 }
 
@@ -66,24 +65,6 @@ fn saving_outside(workflow: &Workflow, c: &mut Complaints) {
     for mode in modes.filter(|mode| mode.value.saves()) {
         let why = "so only outside events and forks restore the caches that its runs save";
         c.warn(mode.at, format!("strangers can cause {event}, {why}"));
-    }
-}
-
-/// Reports maps, lists and keys given by an expression, where the model cannot hold one.
-pub(crate) fn computed(template: &Template, definition: &'static Definition, c: &mut Complaints) {
-    for WholeExpression { at, of, is_key } in whole_expressions(template, definition) {
-        let of = cut(&of);
-        let message = match is_key {
-            true => format!(
-                "an expression as a key in {of} is not supported; write out the key \
-                 and use an expression for its value"
-            ),
-            false => format!(
-                "a single expression for {of} is not supported; write out its entries \
-                 and use expressions inside them"
-            ),
-        };
-        c.unsupported(at, message);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use common::{duration, size};
 use domain::{Requirements, Resources, Retry, check_word, limits};
 use globset::GlobBuilder;
 
@@ -146,9 +147,9 @@ fn retry(node: &Node, c: &mut Complaints) -> Retry {
         read.attempts = attempts.unwrap_or(read.attempts);
     }
     if let Some(node) = fields.take("backoff") {
-        let expected = "a number of seconds or a duration such as 30s, 5m or 1h, at most 1h";
+        let expected = "a number of seconds or a duration such as 30s, 5m or 1m30s, at most 1h";
         let backoff = amount(node, "x-troupe.retry.backoff", expected, c, |text| {
-            span(text).filter(|seconds| *seconds <= limits::MAX_BACKOFF_SECONDS)
+            duration::parse_seconds(text).ok().filter(|seconds| *seconds <= limits::MAX_BACKOFF_SECONDS)
         });
         read.backoff_seconds = backoff.unwrap_or(read.backoff_seconds);
     }
@@ -182,14 +183,14 @@ fn resources(node: &Node, c: &mut Complaints, extension: &mut Extension) {
         (read.cpu_millis, *is_unsized) = (wanted.unwrap_or(read.cpu_millis), false);
     }
     if let Some(node) = fields.take("memory") {
-        let expected = "a whole number of MiB or a size such as 512Mi or 2Gi, from 16Mi to 4096Gi";
+        let expected = "a whole number of MiB or a size such as 512Mi, 2Gi or 1.5g, from 16Mi to 4096Gi";
         let wanted = amount(node, "x-troupe.resources.memory", expected, c, |text| {
             mebibytes(text).filter(|mib| MEMORY_MIB.contains(mib))
         });
         (read.memory_mib, *is_unsized) = (wanted.unwrap_or(read.memory_mib), false);
     }
     if let Some(node) = fields.take("disk") {
-        let expected = "a whole number of MiB or a size such as 512Mi or 20Gi, from 1Mi to 1048576Gi";
+        let expected = "a whole number of MiB or a size such as 512Mi, 20Gi or 1.5g, from 1Mi to 1048576Gi";
         let wanted = amount(node, "x-troupe.resources.disk", expected, c, |text| {
             mebibytes(text).filter(|mib| DISK_MIB.contains(mib))
         });
@@ -246,29 +247,16 @@ fn millis(text: &str) -> Option<u32> {
     digits(whole)?.checked_mul(1000)?.checked_add(digits(decimals)? * scale)
 }
 
-/// Parses a duration into seconds.
-fn span(text: &str) -> Option<u32> {
-    let unit = [("s", 1), ("m", 60), ("h", 3600)].into_iter();
-    let with_unit = unit.filter_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds))).next();
-    let (number, seconds) = with_unit.unwrap_or((text, 1));
-    digits(number)?.checked_mul(seconds)
-}
-
-/// Parses a size such as `512`, `512Mi` or `2Gi` into MiB.
-#[must_use]
-pub fn mebibytes(text: &str) -> Option<u32> {
-    let (number, unit) = match (text.strip_suffix("Mi"), text.strip_suffix("Gi")) {
-        (Some(number), _) => (number, 1),
-        (_, Some(number)) => (number, 1024),
-        _ => (text, 1),
-    };
-    digits(number)?.checked_mul(unit)
-}
-
 /// Digits only: no sign and no spaces.
 fn digits(text: &str) -> Option<u32> {
     let all = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     all.then(|| text.parse().ok()).flatten()
+}
+
+/// Parses a size such as `512`, `512Mi` or `1.5Gi` into MiB, rounded up.
+#[must_use]
+pub fn mebibytes(text: &str) -> Option<u32> {
+    size::parse(text, size::MIB).ok()?.div_ceil(size::MIB).try_into().ok()
 }
 
 #[cfg(test)]
@@ -304,10 +292,10 @@ mod tests {
             ("512Mi", Some(512)),
             ("2Gi", Some(2048)),
             ("4194304Gi", None),
-            ("1.5Gi", None),
-            ("2 Gi", None),
-            ("2G", None),
-            ("2GiB", None),
+            ("1.5Gi", Some(1536)),
+            ("2 Gi", Some(2048)),
+            ("2G", Some(2048)),
+            ("2GiB", Some(2048)),
             ("MiGi", None),
             ("Gi", None),
             ("-1", None),
@@ -319,14 +307,16 @@ mod tests {
             ("30s", Some(30)),
             ("5m", Some(300)),
             ("1h", Some(3600)),
-            ("1.5m", None),
-            ("1 m", None),
+            ("1h30m", Some(5400)),
+            ("500ms", None),
+            ("1.5m", Some(90)),
+            ("1 m", Some(60)),
             ("m", None),
-            ("1d", None),
+            ("1d", Some(86400)),
             ("-1s", None),
             ("2000000h", None),
         ] {
-            assert_eq!(span(text), wanted, "{text:?}");
+            assert_eq!(duration::parse_seconds::<u32>(text).ok(), wanted, "{text:?}");
         }
     }
 }

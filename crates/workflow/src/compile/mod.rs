@@ -16,15 +16,15 @@ mod text;
 mod uses;
 mod versions;
 
-pub(crate) use check::{check, computed};
+pub(crate) use check::check;
 pub(crate) use extension::{Extension, extension};
 pub use extension::{check_artifacts, mebibytes};
 pub(crate) use job::{DEFAULT_TIMEOUT_MINUTES, MAX_TIMEOUT_MINUTES, seconds, spec};
 pub use late::{digest_of_action, late_action};
 pub use step::title_of;
 pub(crate) use text::{text_of, variables};
+pub use uses::NoFiles;
 pub(crate) use uses::Unfolding;
-pub use uses::{NoFiles, directory_of};
 
 use domain::ActionSource;
 
@@ -57,8 +57,8 @@ pub(crate) fn lint_of(
 ) -> (Result<Workflow, Vec<Diagnostic>>, Vec<Diagnostic>) {
     let (read, mut complaints) = crate::read::read_all(bytes);
     if let Some((workflow, template)) = &read {
-        check::computed(template, &schema::WORKFLOW, &mut complaints);
-        check((workflow, source), files, &mut complaints);
+        schema::refuse_whole_expressions(template, &schema::WORKFLOW, &mut complaints);
+        check(workflow, source, files, &mut complaints);
     }
     complaints.leave_out_follow_ons();
     let (found, warnings) = complaints.all();

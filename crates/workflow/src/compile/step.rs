@@ -47,7 +47,7 @@ pub(super) fn steps(
             if !unfolding.take(one.at, c) {
                 return made;
             }
-            let mut converted = step(one, defaults, (&made, from), unfolding, c);
+            let mut converted = step(one, defaults, &made, from, unfolding, c);
             if !unfolding.take_bytes(converted.as_ref().map_or(0, size_of_step), one.at, c) {
                 return made;
             }
@@ -114,7 +114,8 @@ fn size_of_step(step: &StepSpec) -> usize {
 fn step(
     step: &Step,
     defaults: &Defaults,
-    (earlier, from): (&[StepSpec], usize),
+    earlier: &[StepSpec],
+    from: usize,
     unfolding: &mut Unfolding<'_>,
     c: &mut Complaints,
 ) -> Option<StepSpec> {

@@ -9,7 +9,7 @@ use crate::complaints::Complaints;
 use crate::diagnostic::{At, cut, nearest};
 use crate::library::{Missing, Place, Used};
 use crate::model::{ActionInput, Files, Located, Pinned, Runs};
-use crate::remote::Remote;
+use crate::remote::{Remote, directory_of};
 use crate::template::Template;
 
 /// The same as GitHub's.
@@ -69,21 +69,6 @@ impl Files for NoFiles {
     fn file(&self, _: &str) -> Option<Vec<u8>> {
         None
     }
-}
-
-/// The path in `uses: ./path` or `$/path`, which is in the same repository.
-pub(crate) fn own_path(uses: &str) -> Option<&str> {
-    uses.strip_prefix("./").or_else(|| uses.strip_prefix("$/"))
-}
-
-/// The directory in the repository that `uses` names. None if it names something elsewhere or a path outside
-/// the repository.
-#[must_use]
-pub fn directory_of(uses: &str) -> Option<String> {
-    let path = own_path(uses)?;
-    let parts: Vec<_> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
-    let fine = |part: &&str| *part != ".." && !part.contains(char::is_control);
-    parts.iter().all(fine).then(|| parts.join("/"))
 }
 
 /// The step's action, and what may take its place when the step is reached.

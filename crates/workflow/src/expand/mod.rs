@@ -86,7 +86,7 @@ pub fn expand(files: &[(String, Vec<u8>)], occasion: &Occasion<'_>, mint: &mut d
     if only.is_empty() {
         let mut runs = Vec::new();
         for (path, bytes) in files {
-            runs.extend(run_of((path, bytes), (&library, runs.len()), (occasion, &payload), mint).ok());
+            runs.extend(run_of(path, bytes, &library, runs.len(), occasion, &payload, mint).ok());
         }
         return runs;
     }
@@ -96,7 +96,7 @@ pub fn expand(files: &[(String, Vec<u8>)], occasion: &Occasion<'_>, mint: &mut d
         let why = format!("there is no workflow {only} at this commit. Available: {there}");
         return vec![NewRun::failed(mint.run_id(), only.to_owned(), why)];
     };
-    match run_of((path, bytes), (&library, 0), (occasion, &payload), mint) {
+    match run_of(path, bytes, &library, 0, occasion, &payload, mint) {
         Ok(run) => vec![run],
         // Nobody requested this run, and the workflow's filters may exclude it.
         Err(_) if occasion.event.kind == EventKind::WorkflowRun => Vec::new(),
@@ -116,10 +116,12 @@ pub fn too_large((path, bytes): (&str, &[u8]), files: &dyn Files, mint: &dyn Min
     let occasion =
         Occasion { event: &event, only_path: "", facts: &facts, files: &crate::NoFiles, changed: &|| None };
     let run = new_run(
-        (RunId(0), 1),
-        (path, bytes, &workflow),
-        (&occasion, &contexts::payload(&event)),
-        (files, mint),
+        RunId(0),
+        1,
+        ParsedFile { path, bytes, workflow: &workflow, files },
+        &occasion,
+        &contexts::payload(&event),
+        mint,
     );
     let why = run.and_then(small_enough).err()?;
     Some(why.strip_prefix(&format!("{path}: "))?.to_owned()).filter(|why| why.starts_with(jobs::TOO_LARGE))
@@ -138,9 +140,12 @@ pub fn is_at(path: &str, wanted: &str) -> bool {
 }
 
 fn run_of(
-    (path, bytes): (&str, &[u8]),
-    (library, before): (&Library<'_>, usize),
-    (occasion, payload): (&Occasion<'_>, &Value),
+    path: &str,
+    bytes: &[u8],
+    library: &Library<'_>,
+    before: usize,
+    occasion: &Occasion<'_>,
+    payload: &Value,
     mint: &mut dyn Mint,
 ) -> Result<NewRun, String> {
     let files = Used::new(library);
@@ -156,8 +161,14 @@ fn run_of(
                     0 => 0,
                     first => own.unwrap_or(first + before as u64),
                 };
-                let made =
-                    new_run((id, number), (path, bytes, &workflow), (occasion, payload), (files, mint));
+                let made = new_run(
+                    id,
+                    number,
+                    ParsedFile { path, bytes, workflow: &workflow, files },
+                    occasion,
+                    payload,
+                    mint,
+                );
                 let mut said = shortened(payload);
                 said.extend(warnings.iter().map(|one| format!("{path}:{one}")));
                 let run = made.and_then(small_enough).map(|run| NewRun { warnings: said.into(), ..run });
@@ -251,12 +262,23 @@ fn listens(bytes: &[u8], occasion: &Occasion<'_>, payload: &Value) -> bool {
     read.is_some_and(|(workflow, _)| matches!(wanted(&workflow, occasion, payload), Ok(None)))
 }
 
+struct ParsedFile<'a> {
+    path: &'a str,
+    bytes: &'a [u8],
+    workflow: &'a Workflow,
+    /// The actions and workflows that it uses.
+    files: Used<'a>,
+}
+
 fn new_run(
-    (id, run_number): (RunId, u64),
-    (path, bytes, workflow): (&str, &[u8], &Workflow),
-    (occasion, payload): (&Occasion<'_>, &Value),
-    (files, mint): (Used<'_>, &dyn Mint),
+    id: RunId,
+    run_number: u64,
+    file: ParsedFile<'_>,
+    occasion: &Occasion<'_>,
+    payload: &Value,
+    mint: &dyn Mint,
 ) -> Result<NewRun, String> {
+    let ParsedFile { path, bytes, workflow, files } = file;
     let name = name_of(workflow, path);
     let facts = Facts {
         workflow: name.clone(),

@@ -8,7 +8,7 @@ pub(super) const PERMISSIONS: &str = "permissions";
 
 /// The level of each permission. `contexts` has those of the job that called the workflow, and a called workflow
 /// cannot have more. None if no file says any.
-pub(super) fn of(job: &Job, workflow: &Workflow, (contexts, is_called): (&Object, bool)) -> Option<Value> {
+pub(super) fn of(job: &Job, workflow: &Workflow, contexts: &Object, is_called: bool) -> Option<Value> {
     let of_caller = contexts.get(PERMISSIONS);
     let Some(own) = job.permissions.as_ref().or(workflow.permissions.as_ref()) else {
         return of_caller.cloned();

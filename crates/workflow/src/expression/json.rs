@@ -1,5 +1,8 @@
 //! Reads and writes JSON for `fromJSON` and `toJSON`: names keep their order, numbers are exact, and the
 //! depth is limited.
+//!
+//! `serde_json` cannot replace this. It refuses unpaired surrogates and numbers beyond the range of `f64`, which
+//! GitHub accepts, and it prints numbers differently from JavaScript (`1.0` for `1`).
 
 use std::collections::HashMap;
 

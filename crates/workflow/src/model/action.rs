@@ -4,7 +4,7 @@ use domain::{Hook, Runtime, Variables};
 
 use super::fields::{Entry, entries, get, plain};
 use super::step::{self, Step, steps};
-use crate::compile::{computed, variables};
+use crate::compile::variables;
 use crate::complaints::Complaints;
 use crate::diagnostic::{At, cut};
 use crate::expression::Expression;
@@ -75,7 +75,7 @@ pub(crate) fn action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Complaint
     };
     let template = schema::read(&node, definition, &mut c);
     let Some(runs) = get(&template, "runs") else { return (None, c) };
-    computed(&template, definition, &mut c);
+    schema::refuse_whole_expressions(&template, definition, &mut c);
     let runs = match node_version {
         0 if using.eq_ignore_ascii_case("docker") => of_container(runs, &mut c),
         0 => of_steps(runs, get(&template, "outputs"), &mut c),
@@ -110,7 +110,7 @@ fn of_steps(runs: &Template, outputs: Option<&Template>, c: &mut Complaints) -> 
 }
 
 fn of_node(runs: &Template, version: u16, c: &mut Complaints) -> Runs {
-    let (pre, post) = (hook(runs, ("pre", "pre-if"), c), hook(runs, ("post", "post-if"), c));
+    let (pre, post) = (hook(runs, "pre", "pre-if", c), hook(runs, "post", "post-if", c));
     Runs::Program { runtime: Runtime::Node { version }, pre, main: word(runs, "main"), post }
 }
 
@@ -120,12 +120,12 @@ fn of_container(runs: &Template, c: &mut Complaints) -> Runs {
         _ => Vec::new(),
     });
     let runtime = Runtime::Container { image: word(runs, "image"), args, env: variables(get(runs, "env")) };
-    let pre = hook(runs, ("pre-entrypoint", "pre-if"), c);
-    let post = hook(runs, ("post-entrypoint", "post-if"), c);
+    let pre = hook(runs, "pre-entrypoint", "pre-if", c);
+    let post = hook(runs, "post-entrypoint", "post-if", c);
     Runs::Program { runtime, pre, main: word(runs, "entrypoint"), post }
 }
 
-fn hook(runs: &Template, (program, condition): (&str, &str), c: &mut Complaints) -> Hook {
+fn hook(runs: &Template, program: &str, condition: &str, c: &mut Complaints) -> Hook {
     let hook = Hook { program: word(runs, program), condition: word(runs, condition) };
     if let Some(node) = get(runs, condition)
         && let Err(error) = Expression::parse(hook.condition.trim(), &schema::ACTION_CONDITION)

@@ -59,17 +59,18 @@ const MAX_CALLS: usize = 256;
 /// `permissions` are the repository's, for callers that do not set their own.
 #[must_use]
 pub fn check_calls(workflow: &Workflow, files: &dyn Files, permissions: &Permissions) -> Vec<Diagnostic> {
-    calls((workflow, None), &Used::new(&Library::new(files)), permissions)
+    calls(workflow, None, &Used::new(&Library::new(files)), permissions)
 }
 
 /// As [`check_calls`], and records the files in `files`.
 pub(crate) fn calls(
-    first: (&Workflow, Option<&ActionSource>),
+    workflow: &Workflow,
+    source: Option<&ActionSource>,
     files: &Used<'_>,
     permissions: &Permissions,
 ) -> Vec<Diagnostic> {
     let mut c = Complaints::default();
-    Calls { files, called: HashSet::new(), followed: 0 }.check(first, permissions, 1, &mut c);
+    Calls { files, called: HashSet::new(), followed: 0 }.check(workflow, source, permissions, 1, &mut c);
     c.sorted()
 }
 
@@ -84,7 +85,8 @@ impl Calls<'_> {
     /// `level` is 1 for the first workflow. `source` is where the workflow is, if in another repository.
     fn check(
         &mut self,
-        (workflow, source): (&Workflow, Option<&ActionSource>),
+        workflow: &Workflow,
+        source: Option<&ActionSource>,
         permissions: &Permissions,
         level: usize,
         c: &mut Complaints,
@@ -123,7 +125,7 @@ impl Calls<'_> {
                 check_permissions(job, call, called, allowed, c);
                 let mut within = Complaints::default();
                 let source = self.files.source_of(&uses);
-                self.check((called, source.as_ref()), allowed, level + 1, &mut within);
+                self.check(called, source.as_ref(), allowed, level + 1, &mut within);
                 found = within.sorted();
             }
             if let Some(first) = found.first() {
@@ -142,7 +144,7 @@ fn check(call: &Call, called: &Workflow, c: &mut Complaints) {
     };
     let inputs: Vec<_> = takes.inputs.iter().map(|one| (one.name.value.as_str(), one.required)).collect();
     let given: Vec<_> = call.with.iter().flat_map(entries).collect();
-    compare(&inputs, &given, ("Input", "input"), call, c);
+    compare(&inputs, &given, "Input", "input", call, c);
     let secrets: Vec<_> = takes.secrets.iter().map(|one| (one.name.value.as_str(), one.required)).collect();
     let given: Vec<_> = match &call.secrets {
         // Every secret is passed, so there is nothing to compare.
@@ -150,7 +152,7 @@ fn check(call: &Call, called: &Workflow, c: &mut Complaints) {
         Secrets::Nothing => Vec::new(),
         Secrets::Given(given) => entries(given).collect(),
     };
-    compare(&secrets, &given, ("Secret", "secret"), call, c);
+    compare(&secrets, &given, "Secret", "secret", call, c);
 }
 
 /// A called workflow must not ask for more permissions than its caller has.
@@ -188,7 +190,8 @@ fn check_permissions(job: &Job, call: &Call, called: &Workflow, allowed: &Permis
 fn compare(
     taken: &[(&str, bool)],
     given: &[super::fields::Entry<'_>],
-    (capital, word): (&str, &str),
+    capital: &str,
+    word: &str,
     call: &Call,
     c: &mut Complaints,
 ) {

@@ -120,7 +120,7 @@ pub(crate) static ANY: Definition = Definition::of(&[
 ]);
 static ANY_MAP: Mapping = Mapping::loose(&TEXT, &ANY);
 pub(crate) static ANY_LIST: Definition = Definition::of(&[Accepted::List(&ANY)]);
-pub(crate) use whole_expressions::{WholeExpression, whole_expressions};
+pub(crate) use whole_expressions::refuse_whole_expressions;
 /// The whole file.
 pub(crate) use workflow::WORKFLOW;
 

@@ -3,7 +3,8 @@
 
 use super::job::STRATEGY;
 use super::{Accepted, Definition, Mapping};
-use crate::diagnostic::At;
+use crate::complaints::Complaints;
+use crate::diagnostic::{At, cut};
 use crate::template::{Content, Template};
 
 /// An expression that the model cannot hold.
@@ -75,4 +76,26 @@ fn walk(of: &str, template: &Template, definition: &'static Definition, found: &
 fn is_of_variables(map: &Mapping) -> bool {
     let is_text = |value: &Definition| value.accepted.iter().any(|form| matches!(form, Accepted::Text));
     map.properties.is_empty() && map.others.is_some_and(|(_, value)| is_text(value))
+}
+
+/// Reports maps, lists and keys given by an expression, where the model cannot hold one.
+pub(crate) fn refuse_whole_expressions(
+    template: &Template,
+    definition: &'static Definition,
+    c: &mut Complaints,
+) {
+    for WholeExpression { at, of, is_key } in whole_expressions(template, definition) {
+        let of = cut(&of);
+        let message = match is_key {
+            true => format!(
+                "an expression as a key in {of} is not supported; write out the key \
+                 and use an expression for its value"
+            ),
+            false => format!(
+                "a single expression for {of} is not supported; write out its entries \
+                 and use expressions inside them"
+            ),
+        };
+        c.unsupported(at, message);
+    }
 }

@@ -9,6 +9,7 @@ use super::Course;
 use super::course::Open;
 use super::end::Note;
 use super::order::{Mode, Next};
+use super::over::StepExit;
 
 /// By the index of the step.
 #[derive(Debug, Clone, Default)]
@@ -34,7 +35,7 @@ impl Course {
         }
         let failure = steps.iter().find_map(|step| self.background.failures.get(step)).filter(|_| !cancel);
         let (outcome, reason) = failure.cloned().unwrap_or((Outcome::Succeeded, String::new()));
-        self.finish((None, None, outcome), may_fail, &[], reason);
+        self.finish(outcome.into(), may_fail, &[], reason);
         None
     }
 
@@ -60,11 +61,14 @@ impl Course {
     /// `is_cancelled` says that a step has ended this one on purpose.
     pub(super) fn finish_background(
         &mut self,
-        (step, is_cancelled): (u16, bool),
-        (exit_code, signal, outcome): (Option<i32>, Option<i32>, Outcome),
-        (may_fail, outputs): (bool, &[(String, String)]),
+        step: u16,
+        is_cancelled: bool,
+        exit: StepExit,
+        may_fail: bool,
+        outputs: &[(String, String)],
         reason: String,
     ) {
+        let StepExit { exit_code, signal, outcome } = exit;
         let conclusion = self.levels[0].record(step.into(), outcome, may_fail, outputs);
         self.notes.push(Note::Finished { step, exit_code, signal, outcome });
         let is_meant = is_cancelled && conclusion == Outcome::Cancelled;

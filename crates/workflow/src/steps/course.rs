@@ -1,4 +1,4 @@
-//! See [`Course`].
+//! The state machine that decides which step of a job runs next.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,10 +9,9 @@ use super::commands::Command;
 use super::end::{Annotations, End, Note};
 use super::evaluate::{Evaluator, replace};
 use super::kept::Kept;
-use super::late::Found;
 use super::level::Level;
-use super::order::{Given, Mode, Next, Order, What};
-use super::over::{Over, Understood};
+use super::order::{Found, Given, Mode, Next, Order, What};
+use super::over::{Over, StepExit, Understood};
 use super::programs::{self, Early, Later, Stage, StepPath, ToDo, UsedProgram};
 use crate::budget::size_of_variables;
 use crate::expression::Environment;
@@ -203,7 +202,7 @@ impl Course {
             if let (true, Stage::Post, Some(used)) = (again, open.stage, open.used) {
                 self.later.push(Later { step, what: ToDo::Program(Box::new(used)) });
             } else if !again && open.stage == Stage::Main {
-                self.finish((None, None, Outcome::Skipped), open.may_fail, &[], String::new());
+                self.finish(Outcome::Skipped.into(), open.may_fail, &[], String::new());
             }
             return;
         }
@@ -246,17 +245,13 @@ impl Course {
             self.later.push(Later { step, what: ToDo::Native { what, with, env, post } });
         }
         let reason = if reason.is_empty() { describe(step, exit_code, over.signal, outcome) } else { reason };
+        let exit = StepExit { exit_code, signal: over.signal, outcome };
         match open.stage {
             Stage::Main if mode != Mode::Foreground => {
                 let is_cancelled = matches!(mode, Mode::Join { cancel: true, .. });
-                self.finish_background(
-                    (step, is_cancelled),
-                    (exit_code, over.signal, outcome),
-                    (may_fail, &outputs),
-                    reason,
-                );
+                self.finish_background(step, is_cancelled, exit, may_fail, &outputs, reason);
             }
-            Stage::Main => self.finish((exit_code, over.signal, outcome), may_fail, &outputs, reason),
+            Stage::Main => self.finish(exit, may_fail, &outputs, reason),
             Stage::Pre | Stage::Post if outcome == Outcome::Succeeded || may_fail => {}
             stage => {
                 let part = if stage == Stage::Pre { "pre-job" } else { "post-job" };
@@ -302,7 +297,7 @@ impl Course {
                 let step = early.step;
                 match self.pre(early, files) {
                     Ok(Some((used, what))) => {
-                        return self.order(step, used.limit_ms, (Stage::Pre, Some(used)), what);
+                        return self.order(step, used.limit_ms, Stage::Pre, Some(used), what);
                     }
                     Ok(None) => {}
                     Err(why) => self.hook_failed(step, why),
@@ -326,7 +321,7 @@ impl Course {
                     None => match self.next_later(files) {
                         Some((step, Ok((used, what)))) => {
                             let limit_ms = used.as_ref().map_or(0, |used| used.limit_ms);
-                            return self.order(step, limit_ms, (Stage::Post, used), what);
+                            return self.order(step, limit_ms, Stage::Post, used, what);
                         }
                         Some((step, Err(why))) => self.hook_failed(step, why),
                         None => self.end = Some(self.conclude(files)),
@@ -348,14 +343,15 @@ impl Course {
         let at = self.index();
         self.begin(at);
         self.say(at, &why);
-        self.finish((None, None, Outcome::Failed), may_fail, &[], why);
+        self.finish(Outcome::Failed.into(), may_fail, &[], why);
     }
 
     pub(super) fn order(
         &mut self,
         step: u16,
         timeout_ms: u64,
-        (stage, used): (Stage, Option<UsedProgram>),
+        stage: Stage,
+        used: Option<UsedProgram>,
         what: What,
     ) -> Next {
         self.count += 1;
@@ -397,20 +393,16 @@ impl Course {
     /// Ends the current step, whether or not it was run.
     pub(super) fn finish(
         &mut self,
-        (exit_code, signal, outcome): (Option<i32>, Option<i32>, Outcome),
+        exit: StepExit,
         may_fail: bool,
         outputs: &[(String, String)],
         reason: String,
     ) {
+        let StepExit { exit_code, signal, outcome } = exit;
         let (index, top) = (self.index(), self.levels.len() == 1);
         if top && self.levels[0].step().is_some_and(|step| *step.background) {
             self.levels[0].at += 1;
-            return self.finish_background(
-                (index, false),
-                (exit_code, signal, outcome),
-                (may_fail, outputs),
-                reason,
-            );
+            return self.finish_background(index, false, exit, may_fail, outputs, reason);
         }
         let last = self.levels.len() - 1;
         let conclusion = self.levels[last].finish(outcome, may_fail, outputs);
@@ -455,7 +447,7 @@ impl Course {
             Vec::new()
         });
         let reason = reason.unwrap_or_else(|| describe(self.index(), None, None, outcome));
-        self.finish((None, None, outcome), may_fail, &outputs, reason);
+        self.finish(outcome.into(), may_fail, &outputs, reason);
     }
 
     /// Where the current step is: its index at each level.

@@ -11,7 +11,7 @@ use crate::diagnostic::{At, cut_at};
 use crate::expression::{Environment, Expression, Function, NoEnvironment, Object, Scope, Value};
 use crate::graph;
 use crate::model::Condition;
-use crate::{expression, schema};
+use crate::schema;
 
 const CONTEXTS: &[&str] =
     &["github", "inputs", "vars", "needs", "strategy", "matrix", "secrets", "steps", "job", "runner", "env"];
@@ -184,9 +184,4 @@ pub(super) fn replace(variables: &mut Variables, new: Variables) {
     new.reverse();
     variables.retain(|(name, _)| !names.contains(name));
     variables.extend(new);
-}
-
-/// Parses JSON. The error says what is wrong.
-pub fn from_json(text: &str) -> Result<Value, String> {
-    expression::from_json(text)
 }

@@ -1,36 +1,13 @@
 //! Chooses the action of a step that is known only when the step is reached. Rules: actions/runner `ActionRunner.cs`.
 
 use domain::{Action, LateAction, Level, StepSpec, Variables};
-use serde::{Deserialize, Serialize};
 
 use super::Course;
 use super::evaluate::Evaluator;
+use super::order::{Found, Wanted};
 use super::prepare::inputs_of;
 use crate::built_in;
 use crate::expression::Value;
-
-/// An action that the caller must read. See [`crate::late_action`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
-    /// Identifies the step.
-    pub step: Vec<usize>,
-    pub late: LateAction,
-    /// Those of a built-in action. Text.
-    pub inputs: Variables,
-}
-
-/// What the caller has found.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Found {
-    /// The workspace has the same file as the commit.
-    Unchanged,
-    /// The workspace has no action there.
-    Absent,
-    /// Its files and its runtime are in place.
-    Other(Box<Action>),
-    /// Why the action cannot be used.
-    Unusable(String),
-}
 
 pub(super) enum Resolved {
     Unknown(Wanted),

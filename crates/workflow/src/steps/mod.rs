@@ -25,11 +25,10 @@ mod programs;
 mod server_url;
 mod shell;
 
+pub use crate::expression::from_json;
 pub use course::Course;
 pub use end::{End, Note};
-pub use evaluate::from_json;
-pub use late::{Found, Wanted};
-pub use order::{Args, Given, Image, Mode, Next, Order, What};
+pub use order::{Args, Found, Given, Image, Mode, Next, Order, Wanted, What};
 pub use over::{Answer, Over, Post, Written};
 pub use prepare::shows_values;
 pub use programs::input_variable;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use domain::{ActionSource, JobSpec, Native, Variables};
+use domain::{Action, ActionSource, JobSpec, LateAction, Native, Variables};
+use serde::{Deserialize, Serialize};
 
 use super::end::End;
-use super::late::Wanted;
 use crate::expression::Value;
 
 /// Everything a course needs to know about its job.
@@ -139,4 +139,27 @@ impl Order {
         let found = env.iter().rfind(|(name, _)| name == "ACTIONS_ALLOW_UNSECURE_COMMANDS");
         found.is_some_and(|(_, value)| value.trim().eq_ignore_ascii_case("true"))
     }
+}
+
+/// An action that the caller must read. See [`crate::late_action`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wanted {
+    /// Identifies the step.
+    pub step: Vec<usize>,
+    pub late: LateAction,
+    /// Those of a built-in action. Text.
+    pub inputs: Variables,
+}
+
+/// What the caller has found.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Found {
+    /// The workspace has the same file as the commit.
+    Unchanged,
+    /// The workspace has no action there.
+    Absent,
+    /// Its files and its runtime are in place.
+    Other(Box<Action>),
+    /// Why the action cannot be used.
+    Unusable(String),
 }

@@ -3,6 +3,7 @@
 use domain::Outcome;
 
 use super::files;
+use crate::budget::{size_of_texts, size_of_variables};
 
 /// The result of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,5 +101,27 @@ impl Written {
         found.env.retain(|(name, _)| !name.eq_ignore_ascii_case("NODE_OPTIONS"));
         found.has_node_options = found.env.len() < count;
         found
+    }
+}
+
+impl Understood {
+    /// About the bytes that it takes.
+    pub(super) fn size(&self) -> usize {
+        let variables = [&self.outputs, &self.env, &self.states];
+        variables.into_iter().map(|one| size_of_variables(one)).sum::<usize>() + size_of_texts(&self.paths)
+    }
+}
+
+/// How a step ended. Code and signal are None unless it ran a process.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct StepExit {
+    pub(super) exit_code: Option<i32>,
+    pub(super) signal: Option<i32>,
+    pub(super) outcome: Outcome,
+}
+
+impl From<Outcome> for StepExit {
+    fn from(outcome: Outcome) -> Self {
+        Self { exit_code: None, signal: None, outcome }
     }
 }

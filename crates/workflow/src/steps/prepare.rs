@@ -40,11 +40,11 @@ impl Course {
         }
         let status = self.levels[self.levels.len() - 1].status(self.stopped.is_some());
         if !e.condition(&step.condition, status)? {
-            self.finish((None, None, Outcome::Skipped), false, &[], String::new());
+            self.finish(Outcome::Skipped.into(), false, &[], String::new());
             return Ok(None);
         }
         let may_fail = e.boolean("continue-on-error", &step.continue_on_error)?;
-        self.start(step, (e, status), (env, own), may_fail).or_else(|why| {
+        self.start(step, e, status, env, own, may_fail).or_else(|why| {
             self.fail_step(why, may_fail);
             Ok(None)
         })
@@ -54,8 +54,10 @@ impl Course {
     fn start(
         &mut self,
         step: &StepSpec,
-        (mut e, status): (Evaluator<'_>, graph::Steps),
-        (env, own): (Variables, Variables),
+        mut e: Evaluator<'_>,
+        status: graph::Steps,
+        env: Variables,
+        own: Variables,
         may_fail: bool,
     ) -> Result<Option<Next>, String> {
         let own_limit = e.minutes("timeout-minutes", &step.timeout_minutes)?;
@@ -146,7 +148,7 @@ impl Course {
             && self.levels[0].steps.iter().all(|step| !*step.background)
             && matches!(action, Action::Run { .. });
         let (timeout_ms, limited_by) = self.limit(own_limit);
-        let mut next = self.order(self.index(), timeout_ms, (Stage::Main, used), what);
+        let mut next = self.order(self.index(), timeout_ms, Stage::Main, used, what);
         if let (Some(open), Next::Order(order)) = (&mut self.open, &mut next) {
             (open.limited_by, open.may_fail, open.shown) = (limited_by, may_fail, shown);
             for order in [&mut open.order, order] {

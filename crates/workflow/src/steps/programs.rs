@@ -11,7 +11,8 @@ use super::evaluate::{Evaluator, replace, to_object};
 use super::order::{Args, Image, What};
 use super::over;
 use super::{Course, level, server_url};
-use crate::expression::{Environment, NoEnvironment, Object};
+use crate::budget::{ENTRY, size_of_variables};
+use crate::expression::{Environment, NoEnvironment, Object, Value};
 use crate::graph;
 
 /// Contexts that actions do not see, so that they behave the same wherever they are used.
@@ -130,7 +131,7 @@ impl Course {
         let Early { path, program, of, called, around, .. } = early;
         let (mut contexts, mut env_around) = (self.contexts(&self.env), Variables::new());
         for (inputs, env) in around.iter().map(Arc::as_ref) {
-            (contexts, env_around) = self.with_env(&contexts, (&env_around, env), files)?;
+            (contexts, env_around) = self.with_env(&contexts, &env_around, env, files)?;
             let inputs = self.seeing(&contexts, files).variables("with", &last_of_each(inputs))?;
             contexts = contexts.without(OUTSIDE_ACTIONS).with([("inputs", to_object(&inputs))]);
         }
@@ -162,7 +163,7 @@ impl Course {
                     let names = if used.path.len() == 1 { &["job", "steps"][..] } else { &["job"] };
                     let late = names.iter().filter_map(|name| Some((name, end.get(name)?.clone())));
                     used.contexts = used.contexts.with(late);
-                    let with_env = self.with_env(&used.contexts, (&used.env_around, &used.own_env), files);
+                    let with_env = self.with_env(&used.contexts, &used.env_around, &used.own_env, files);
                     match with_env
                         .and_then(|(contexts, _)| self.is_wanted(&contexts, &used.program.post, files))
                     {
@@ -188,7 +189,8 @@ impl Course {
     fn with_env(
         &self,
         contexts: &Object,
-        (around, own): (&Variables, &Variables),
+        around: &Variables,
+        own: &Variables,
         files: &dyn Environment,
     ) -> Result<(Object, Variables), String> {
         let seen =
@@ -248,7 +250,7 @@ impl Course {
         files: &dyn Environment,
     ) -> Result<What, String> {
         let Program { source, path, inputs, runtime, pre, main, post } = &used.program;
-        let (contexts, env) = self.with_env(&used.contexts, (&used.env_around, &used.own_env), files)?;
+        let (contexts, env) = self.with_env(&used.contexts, &used.env_around, &used.own_env, files)?;
         let with = self
             .seeing(&of_action(&contexts, source.as_ref()), files)
             .variables("with", &last_of_each(inputs))?;
@@ -319,4 +321,20 @@ pub(super) fn last_of_each(inputs: &Variables) -> Variables {
         name.is_empty() || inputs[at + 1..].iter().all(|(later, _)| !later.eq_ignore_ascii_case(name))
     };
     inputs.iter().enumerate().filter(is_last).map(|(_, input)| input.clone()).collect()
+}
+
+impl UsedProgram {
+    /// About the bytes that are kept only for its post-job part.
+    pub(super) fn size_of_post(&self) -> usize {
+        if self.program.post.program.is_empty() {
+            return 0;
+        }
+        let own = ["env", "inputs"].into_iter().filter_map(|name| self.contexts.get(name)).map(Value::size);
+        // The results of earlier steps are shared, but the map of them is not.
+        let steps = match self.contexts.get("steps") {
+            Some(Value::Object(steps)) => steps.iter().map(|(id, _)| ENTRY + 2 * id.len()).sum(),
+            _ => 0,
+        };
+        own.sum::<usize>() + steps + size_of_variables(&self.env_around)
+    }
 }

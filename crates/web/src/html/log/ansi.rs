@@ -2,7 +2,7 @@
 //!
 //! Each line starts without a style, so that it looks the same in every window of a log.
 
-use anstyle_parse::{Params, Parser, Perform};
+use common::ansi::{Params, Scanner, Token};
 use maud::{Markup, html};
 
 /// Shades are lost, because the style sheet has one readable colour for each hue.
@@ -98,11 +98,28 @@ struct Screen {
 }
 
 impl Screen {
-    fn of(line: &[u8]) -> Self {
-        let (mut screen, mut parser) = (Self::default(), <Parser>::default());
-        // The parser would lose the byte after an incomplete character.
-        String::from_utf8_lossy(line).bytes().for_each(|byte| parser.advance(&mut screen, byte));
+    fn from_line(line: &[u8]) -> Self {
+        let (mut screen, mut scanner) = (Self::default(), Scanner::default());
+        String::from_utf8_lossy(line).chars().for_each(|c| scanner.advance(c, |token| screen.apply(token)));
         screen
+    }
+
+    fn apply(&mut self, token: Token<'_>) {
+        match token {
+            Token::Char('\r') => self.returned = true,
+            // Only the message of an annotation has newlines.
+            Token::Char('\n') => {
+                self.returned = false;
+                self.put('\n');
+            }
+            Token::Char('\u{8}') => _ = self.spans.iter_mut().rev().find_map(|(_, text)| text.pop()),
+            Token::Char(c) if c == '\t' || !c.is_control() => self.put(c),
+            Token::Csi { action: b'm', params, .. } => self.style.apply(params),
+            Token::Csi { action: b'G', params, .. } => {
+                self.returned |= matches!(params.iter().next(), Some([0 | 1]))
+            }
+            _ => {}
+        }
     }
 
     fn put(&mut self, character: char) {
@@ -117,39 +134,9 @@ impl Screen {
     }
 }
 
-impl Perform for Screen {
-    fn print(&mut self, character: char) {
-        if !character.is_control() {
-            self.put(character);
-        }
-    }
-
-    fn execute(&mut self, byte: u8) {
-        match byte {
-            b'\r' => self.returned = true,
-            b'\t' => self.put('\t'),
-            // Only the message of an annotation has newlines.
-            b'\n' => {
-                self.returned = false;
-                self.put('\n');
-            }
-            0x08 => _ = self.spans.iter_mut().rev().find_map(|(_, text)| text.pop()),
-            _ => {}
-        }
-    }
-
-    fn csi_dispatch(&mut self, params: &Params, intermediates: &[u8], _overflowed: bool, action: u8) {
-        match (intermediates, action) {
-            ([], b'm') => self.style.apply(params),
-            ([], b'G') => self.returned |= matches!(params.iter().next(), Some([0 | 1])),
-            _ => {}
-        }
-    }
-}
-
 pub(super) fn coloured(line: &[u8]) -> Markup {
     html! {
-        @for (style, text) in Screen::of(line).spans {
+        @for (style, text) in Screen::from_line(line).spans {
             @if style == Style::default() { (text) } @else { span class=(style.classes()) { (text) } }
         }
     }
@@ -158,7 +145,7 @@ pub(super) fn coloured(line: &[u8]) -> Markup {
 /// The text that a page shows for a line.
 #[must_use]
 pub fn plain(line: &[u8]) -> String {
-    Screen::of(line).spans.into_iter().map(|(_, text)| text).collect()
+    Screen::from_line(line).spans.into_iter().map(|(_, text)| text).collect()
 }
 
 #[cfg(test)]
