@@ -5,8 +5,8 @@
 use domain::EventKind;
 use serde_json::{Map, Value, json};
 
-use crate::What;
-use crate::event::{Event, Person, PullRequest, RefChange, line};
+use crate::ParsedEvent;
+use crate::event::{Event, Person, PullRequest, RefChange, title_line};
 
 /// Something that happened in a repository and can start workflows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,14 +16,14 @@ pub struct Activity {
     pub action: String,
     /// At most 200 characters.
     pub title: String,
-    pub place: Place,
+    pub target: BuildTarget,
     /// What GitHub's payload has for this event, if the forge's own payload lacks it.
     pub details: Map<String, Value>,
 }
 
 /// What the runs of an activity build.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum BuildTarget {
     DefaultBranch,
     /// A branch, tag or commit of the repository.
     Ref {
@@ -40,38 +40,37 @@ pub enum Place {
 impl Activity {
     /// An activity for which the default branch is built.
     pub(crate) fn new(kind: EventKind, action: &str, title: &str) -> Self {
-        let (action, title) = (line(action), line(title));
-        Self { kind, action, title, place: Place::DefaultBranch, details: Map::new() }
+        let (action, title) = (title_line(action), title_line(title));
+        Self { kind, action, title, target: BuildTarget::DefaultBranch, details: Map::new() }
     }
 
-    pub(crate) fn at(self, place: Place) -> Self {
-        Self { place, ..self }
+    pub(crate) fn with_target(self, place: BuildTarget) -> Self {
+        Self { target: place, ..self }
     }
 
     /// Adds the fields of a JSON object.
-    pub(crate) fn with(mut self, details: Value) -> Self {
+    pub(crate) fn with_details(mut self, details: Value) -> Self {
         if let Value::Object(details) = details {
             self.details.extend(details);
         }
         self
     }
 
-    pub(crate) fn into_what(self) -> What {
-        What::Event(Event::Activity(Box::new(self)))
+    pub(crate) fn into_parsed(self) -> ParsedEvent {
+        ParsedEvent::Event(Event::Activity(Box::new(self)))
     }
 
     /// The creation or deletion of a branch or tag.
-    pub(crate) fn of_ref(kind: EventKind, change: &RefChange) -> Self {
+    pub(crate) fn from_ref_change(kind: EventKind, change: &RefChange) -> Self {
         let names = [("refs/heads/", "branch"), ("refs/tags/", "tag")];
         let named = names.iter().find_map(|(prefix, of)| Some((change.git_ref.strip_prefix(prefix)?, *of)));
         let (name, of) = named.unwrap_or((change.git_ref.as_str(), ""));
-        let activity =
-            Self::new(kind, "", name).with(json!({ "ref": name, "ref_type": of, "pusher_type": "user" }));
+        let activity = Self::new(kind, "", name)
+            .with_details(json!({ "ref": name, "ref_type": of, "pusher_type": "user" }));
         match kind {
             // The last commit of the new ref is looked up, because the ref may have moved on.
-            EventKind::Create => {
-                activity.at(Place::Ref { git_ref: change.git_ref.clone(), commit: String::new() })
-            }
+            EventKind::Create => activity
+                .with_target(BuildTarget::Ref { git_ref: change.git_ref.clone(), commit: String::new() }),
             _ => activity,
         }
     }
@@ -88,7 +87,7 @@ pub(crate) struct Issue<'a> {
 }
 
 impl Issue<'_> {
-    pub(crate) fn json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         json!({
             "number": self.number,
             "title": self.title,
@@ -112,19 +111,19 @@ pub(crate) struct Comment<'a> {
 }
 
 impl Comment<'_> {
-    pub(crate) fn json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         json!({ "body": self.body, "html_url": self.url, "user": { "login": self.author.shown() } })
     }
 
     /// Turns the pull request that was read from the payload into a comment on it.
-    pub(crate) fn on(&self, what: What) -> What {
-        let comment = json!({ "comment": self.json() });
+    pub(crate) fn to_event(&self, parsed: ParsedEvent) -> ParsedEvent {
+        let comment = json!({ "comment": self.to_json() });
         if self.is_on_line {
             let activity = Activity::new(EventKind::PullRequestReviewComment, self.action, "");
-            return of_request(what, activity.with(comment));
+            return attach_to_pull_request(parsed, activity.with_details(comment));
         }
-        let request = match what {
-            What::Event(Event::PullRequest(request)) => request,
+        let request = match parsed {
+            ParsedEvent::Event(Event::PullRequest(request)) => request,
             other => return other,
         };
         let issue = Issue {
@@ -135,36 +134,36 @@ impl Comment<'_> {
             is_closed: request.merged,
             labels: &request.labels,
         };
-        let mut issue = issue.json();
+        let mut issue = issue.to_json();
         // This is how workflows tell a pull request from an issue.
         issue["pull_request"] = json!({ "draft": request.draft });
         Activity::new(EventKind::IssueComment, self.action, &request.title)
-            .with(comment)
-            .with(json!({ "issue": issue }))
-            .into_what()
+            .with_details(comment)
+            .with_details(json!({ "issue": issue }))
+            .into_parsed()
     }
 }
 
 /// Turns the pull request that was read from the payload into a comment on one of its lines. The payload has the
 /// comment.
-pub(crate) fn commented(what: What, action: &str) -> What {
-    of_request(what, Activity::new(EventKind::PullRequestReviewComment, action, ""))
+pub(crate) fn into_review_comment(parsed: ParsedEvent, action: &str) -> ParsedEvent {
+    attach_to_pull_request(parsed, Activity::new(EventKind::PullRequestReviewComment, action, ""))
 }
 
 /// Turns the pull request that was read from the payload into a review of it. `state` is GitHub's: `approved`,
 /// `changes_requested`, `commented` or `dismissed`. Empty if the payload has it.
-pub(crate) fn reviewed(what: What, action: &str, state: &str, body: &str) -> What {
+pub(crate) fn into_review(parsed: ParsedEvent, action: &str, state: &str, body: &str) -> ParsedEvent {
     let activity = Activity::new(EventKind::PullRequestReview, action, "");
     let review = json!({ "review": { "state": state, "body": body } });
-    of_request(what, if state.is_empty() { activity } else { activity.with(review) })
+    attach_to_pull_request(parsed, if state.is_empty() { activity } else { activity.with_details(review) })
 }
 
-/// Places an activity at the pull request that was read from its payload.
-fn of_request(what: What, activity: Activity) -> What {
-    match what {
-        What::Event(Event::PullRequest(request)) => {
+/// Makes an activity build the pull request of its payload.
+fn attach_to_pull_request(parsed: ParsedEvent, activity: Activity) -> ParsedEvent {
+    match parsed {
+        ParsedEvent::Event(Event::PullRequest(request)) => {
             let activity = Activity { title: request.title.clone(), ..activity };
-            activity.at(Place::PullRequest(request)).into_what()
+            activity.with_target(BuildTarget::PullRequest(request)).into_parsed()
         }
         other => other,
     }

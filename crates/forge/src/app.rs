@@ -9,32 +9,31 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::status::{Request, parts};
+use crate::status::{Request, encode_path};
 
 /// What a token may do: `read` or `write` by permission, such as `contents`.
 pub type Permissions = BTreeMap<String, String>;
 
 /// Seconds by which a JSON Web Token is backdated, as GitHub recommends, because clocks differ.
-const BEFORE: u64 = 60;
+const BACKDATE_SECONDS: u64 = 60;
 /// Seconds until a JSON Web Token expires. GitHub accepts at most ten minutes, by its own clock.
-const AFTER: u64 = 300;
+const LIFETIME_SECONDS: u64 = 300;
 
 /// The part of a JSON Web Token that the app's key signs, with RSA and SHA-256. `app` is the app's client id or id, `now`
 /// is in seconds since 1970.
 #[must_use]
 pub fn unsigned(app: &str, now: u64) -> String {
     let encode = |json: serde_json::Value| URL_SAFE_NO_PAD.encode(json.to_string());
-    let claims = json!({ "iat": now - BEFORE, "exp": now + AFTER, "iss": app });
+    let claims = json!({ "iat": now - BACKDATE_SECONDS, "exp": now + LIFETIME_SECONDS, "iss": app });
     format!("{}.{}", encode(json!({ "alg": "RS256", "typ": "JWT" })), encode(claims))
 }
 
-/// The whole JSON Web Token.
 #[must_use]
 pub fn signed(unsigned: &str, signature: &[u8]) -> String {
     format!("{unsigned}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-/// The app in a repository.
+/// The installation of a GitHub App in a repository.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Installation {
     id: u64,
@@ -48,7 +47,7 @@ pub struct Installation {
 pub fn installation(api_url: &str, repository: &str, jwt: &str) -> Request {
     request(
         "GET",
-        format!("{}/repos/{}/installation", api_url.trim_end_matches('/'), parts(repository)),
+        format!("{}/repos/{}/installation", api_url.trim_end_matches('/'), encode_path(repository)),
         jwt,
         "",
     )

@@ -1,6 +1,6 @@
 //! Bitbucket Cloud.
 //!
-//! Traps:
+//! Pitfalls:
 //! - One push may contain several refs. `new` is null for a deleted ref, `old` for a new one. No paths are
 //!   listed.
 //! - Commits of pull requests are cut to 12 digits.
@@ -15,16 +15,16 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::activity::{Comment, reviewed};
-use crate::body::{Ids, Read, no_pull_request, no_run, not_asked_for, several};
-use crate::event::{Action, Commit, Event, Person, PullRequest, RefKind, Repository, Side, line};
+use crate::activity::{Comment, into_review};
+use crate::body::{IdPointers, ParsedBody, no_pull_request, no_run, parse_each_ref, unsupported_event};
+use crate::event::{Action, Commit, Event, Person, PullRequest, RefKind, Repository, Side, title_line};
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs;
 use crate::status::{self, Request, State, Status};
-use crate::{Rejected, What};
+use crate::{ParsedEvent, Rejected};
 
 /// The JSON paths of ids in the payload.
-pub(crate) const IDS: Ids = Ids {
+pub(crate) const IDS: IdPointers = IdPointers {
     sender: &["/actor/uuid"],
     repository: &["/repository/uuid"],
     owner: &["/repository/owner/uuid", "/repository/workspace/uuid"],
@@ -93,15 +93,15 @@ struct Changes {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Change {
-    old: Object<Point>,
-    new: Object<Point>,
+    old: Object<RefState>,
+    new: Object<RefState>,
     forced: Flag,
 }
 
 /// The state of a ref before or after the push.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Point {
+struct RefState {
     #[serde(rename = "type")]
     kind: Text,
     name: Text,
@@ -166,51 +166,53 @@ impl From<CloudRepository> for Repository {
     }
 }
 
-pub(crate) fn read(event: &str, json: &[u8]) -> Result<Read, Rejected> {
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
     let body: Body = json::read(json)?;
     let sender = Person::from(body.actor.or_empty());
-    let what = match event {
-        "repo:push" => several(body.push.or_empty().changes, change)?,
-        "pullrequest:created" => vec![pull_request(event, body.pullrequest, Action::Opened)?],
-        "pullrequest:updated" => vec![pull_request(event, body.pullrequest, Action::Synchronize)?],
+    let parsed = match event {
+        "repo:push" => parse_each_ref(body.push.or_empty().changes, parse_ref_change)?,
+        "pullrequest:created" => vec![parse_pull_request(event, body.pullrequest, Action::Opened)?],
+        "pullrequest:updated" => vec![parse_pull_request(event, body.pullrequest, Action::Synchronize)?],
         "pullrequest:fulfilled" | "pullrequest:rejected" => {
-            vec![pull_request(event, body.pullrequest, Action::Closed)?]
+            vec![parse_pull_request(event, body.pullrequest, Action::Closed)?]
         }
         other => {
-            let read = || pull_request(event, body.pullrequest, Action::Edited);
-            vec![said(other, &body.comment.or_empty(), &sender, read)?]
+            let read = || parse_pull_request(event, body.pullrequest, Action::Edited);
+            vec![parse_review_or_comment(other, &body.comment.or_empty(), &sender, read)?]
         }
     };
-    Ok(Read { repository: body.repository.or_empty().into(), sender, what })
+    Ok(ParsedBody { repository: body.repository.or_empty().into(), sender, events: parsed })
 }
 
 /// Reads a review of a pull request, or a comment on it.
-fn said(
+fn parse_review_or_comment(
     event: &str,
     comment: &CloudComment,
     author: &Person,
-    request: impl FnOnce() -> Result<What, Rejected>,
-) -> Result<What, Rejected> {
-    let commented = |action: &str, what: What| {
+    request: impl FnOnce() -> Result<ParsedEvent, Rejected>,
+) -> Result<ParsedEvent, Rejected> {
+    let commented = |action: &str, parsed: ParsedEvent| {
         let page = comment.links.0.as_ref().and_then(|links| links.html.0.as_ref());
         let body = comment.content.0.as_ref().map_or("", |content| &*content.raw);
         let url = page.map_or("", |link| &*link.href);
-        Comment { action, body, url, author, is_on_line: comment.inline.0.is_some() }.on(what)
+        Comment { action, body, url, author, is_on_line: comment.inline.0.is_some() }.to_event(parsed)
     };
     Ok(match event {
-        "pullrequest:approved" => reviewed(request()?, "submitted", "approved", ""),
-        "pullrequest:changes_request_created" => reviewed(request()?, "submitted", "changes_requested", ""),
+        "pullrequest:approved" => into_review(request()?, "submitted", "approved", ""),
+        "pullrequest:changes_request_created" => {
+            into_review(request()?, "submitted", "changes_requested", "")
+        }
         "pullrequest:unapproved" | "pullrequest:changes_request_removed" => {
-            reviewed(request()?, "dismissed", "dismissed", "")
+            into_review(request()?, "dismissed", "dismissed", "")
         }
         "pullrequest:comment_created" => commented("created", request()?),
         "pullrequest:comment_updated" => commented("edited", request()?),
         "pullrequest:comment_deleted" => commented("deleted", request()?),
-        other => not_asked_for(other),
+        other => unsupported_event(other),
     })
 }
 
-fn change(change: Change) -> Result<What, Rejected> {
+fn parse_ref_change(change: Change) -> Result<ParsedEvent, Rejected> {
     let zero = "0".repeat(40);
     let (was_there, is_there) = (change.old.0.is_some(), change.new.0.is_some());
     let (old, new) = (change.old.or_empty(), change.new.or_empty());
@@ -223,31 +225,35 @@ fn change(change: Change) -> Result<What, Rejected> {
     };
     let before: &str = if was_there { &old_target.hash } else { &zero };
     let after: &str = if is_there { &new_target.hash } else { &zero };
-    Ok(refs::moved(&refs::full(kind, &named)?, before, after)?.map_or_else(
+    Ok(refs::parse_ref_update(&refs::full_ref(kind, &named)?, before, after)?.map_or_else(
         |other| other,
         |mut push| {
             push.forced = change.forced.0;
-            let author = author(new_target.author.or_empty());
+            let author = parse_author(new_target.author.or_empty());
             push.head = Some(Commit::new(&new_target.message, author));
-            What::Event(Event::Push(push))
+            ParsedEvent::Event(Event::Push(push))
         },
     ))
 }
 
-fn author(author: Author) -> Person {
+fn parse_author(author: Author) -> Person {
     let name = author.raw.split('<').next().unwrap_or_default().trim().to_owned();
     let account = Person::from(author.user.or_empty());
     Person::new(&account.login, if account.name.is_empty() { &name } else { &account.name })
 }
 
-fn pull_request(event: &str, request: Object<CloudPullRequest>, action: Action) -> Result<What, Rejected> {
+fn parse_pull_request(
+    event: &str,
+    request: Object<CloudPullRequest>,
+    action: Action,
+) -> Result<ParsedEvent, Rejected> {
     let Some(pr) = request.0 else { return Ok(no_pull_request(event)) };
     let Some(number) = pr.id.0 else { return Ok(no_pull_request(event)) };
-    let (head, base) = (side(pr.source.or_empty())?, side(pr.destination.or_empty())?);
-    Ok(What::Event(Event::PullRequest(Box::new(PullRequest {
+    let (head, base) = (parse_side(pr.source.or_empty())?, parse_side(pr.destination.or_empty())?);
+    Ok(ParsedEvent::Event(Event::PullRequest(Box::new(PullRequest {
         action,
         number,
-        title: line(&pr.title),
+        title: title_line(&pr.title),
         body: pr.description.into_string(),
         labels: Vec::new(),
         label: String::new(),
@@ -262,19 +268,19 @@ fn pull_request(event: &str, request: Object<CloudPullRequest>, action: Action) 
     }))))
 }
 
-fn side(side: CloudSide) -> Result<Side, Rejected> {
+fn parse_side(side: CloudSide) -> Result<Side, Rejected> {
     let branch = side.branch.or_empty().name;
-    refs::branch(&branch)?;
+    refs::check_branch_name(&branch)?;
     Ok(Side {
         branch: branch.into_string(),
-        commit: refs::beginning(&side.commit.or_empty().hash),
+        commit: refs::parse_short_commit(&side.commit.or_empty().hash),
         repository: side.repository.or_empty().full_name.into_string(),
     })
 }
 
 /// Builds the request for a build status. The URL is required. The key has at most 40 characters; the name
 /// may be longer.
-pub(crate) fn status(status: &Status<'_>) -> Request {
+pub(crate) fn status_request(status: &Status<'_>) -> Request {
     let state = match status.state {
         State::Pending | State::Running => "INPROGRESS",
         State::Success => "SUCCESSFUL",
@@ -282,13 +288,13 @@ pub(crate) fn status(status: &Status<'_>) -> Request {
         State::Cancelled => "STOPPED",
     };
     let body = json!({
-        "key": status::name(status.context, 40),
+        "key": status::shorten_unique(status.context, 40),
         "state": state,
-        "name": status::name(status.context, 255),
+        "name": status::shorten_unique(status.context, 255),
         "description": shorten(status.description, 255),
         "url": status.target_url,
     });
-    let repository = status::parts(status.repository);
+    let repository = status::encode_path(status.repository);
     let path = format!("/repositories/{repository}/commit/{}/statuses/build", status.commit);
     status::post(status, &path, "Bearer", "application/json", &body)
 }

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use domain::EventKind;
 use sha2::{Digest, Sha256};
 
-use crate::{Activity, Commit, Event, Place, PullRequest, Push, Received, RefChange, What, payload, whole};
+use crate::{
+    Activity, BuildTarget, Commit, Event, ParsedEvent, PullRequest, Push, Received, RefChange, full_payload,
+    payload,
+};
 
 /// The deliveries of one webhook. Everything in the webhook becomes either a delivery or a reason why it does
 /// not.
@@ -37,15 +40,15 @@ pub struct Delivery {
 }
 
 /// Limits the number of reasons shown for one webhook.
-const MOST_REASONS: usize = 5;
+const MAX_REASONS: usize = 5;
 /// Limits the payloads of one webhook, in bytes. Each of its refs repeats the repository and the sender.
-const MAX_PAYLOADS: usize = 16 << 20;
+const MAX_TOTAL_PAYLOAD_BYTES: usize = 16 << 20;
 
 impl Deliveries {
     /// Why parts of the webhook, or all of it, start no runs. None when every part became a delivery.
     #[must_use]
     pub fn reason(&self) -> Option<String> {
-        let shown: Vec<&str> = self.no_runs.iter().take(MOST_REASONS).map(String::as_str).collect();
+        let shown: Vec<&str> = self.no_runs.iter().take(MAX_REASONS).map(String::as_str).collect();
         let more = self.no_runs.len() - shown.len();
         match (shown.is_empty(), more) {
             (true, _) => None,
@@ -63,14 +66,14 @@ impl Received {
         let (mut all, mut implied, mut no_runs) = (Vec::new(), Vec::new(), Vec::new());
         let mut bytes = 0;
         for (index, what) in self.what.iter().enumerate() {
-            if bytes > MAX_PAYLOADS {
-                let limit = MAX_PAYLOADS >> 20;
+            if bytes > MAX_TOTAL_PAYLOAD_BYTES {
+                let limit = MAX_TOTAL_PAYLOAD_BYTES >> 20;
                 no_runs.push(format!(
                     "ignored all refs after the first {index}: their payloads take {limit} MiB"
                 ));
                 break;
             }
-            match self.kept(what) {
+            match self.to_domain_event(what) {
                 Ok(event) => {
                     bytes += event.payload.len();
                     all.push(self.delivery(index, what, event));
@@ -84,64 +87,64 @@ impl Received {
         Deliveries { all, implied, no_runs }
     }
 
-    fn delivery(&self, number: usize, what: &What, event: domain::Event) -> Delivery {
+    fn delivery(&self, number: usize, what: &ParsedEvent, event: domain::Event) -> Delivery {
         // Omit the body if the webhook contains several events, because it describes all of them.
         let whole: Arc<[u8]> = match self.what.len() {
-            1 => whole::packed(self.forge, &self.json, &event.payload).into(),
+            1 => full_payload::build_compressed(self.forge, &self.json, &event.payload).into(),
             _ => Arc::default(),
         };
         let event = domain::Event { whole: whole.into(), ..event };
         let action = match what {
-            What::Event(Event::PullRequest(request)) => request.action.as_str(),
-            What::Event(Event::Activity(activity)) => &activity.action,
+            ParsedEvent::Event(Event::PullRequest(request)) => request.action.as_str(),
+            ParsedEvent::Event(Event::Activity(activity)) => &activity.action,
             _ => "",
         };
-        let (key, digest) = (self.key_of(number), self.digest_of(number));
+        let (key, digest) = (self.delivery_key(number), self.delivery_digest(number));
         Delivery { key, digest, action: action.to_owned(), event }
     }
 
-    /// Depends only on the position in the webhook, not on the fate of earlier events.
-    fn key_of(&self, number: usize) -> String {
+    /// Depends only on the position in the webhook, not on whether earlier events were accepted.
+    fn delivery_key(&self, number: usize) -> String {
         match self.key.split_once(':') {
             Some((forge, id)) if number > 0 => format!("{forge}#{number}:{id}"),
             _ => self.key.clone(),
         }
     }
 
-    fn digest_of(&self, number: usize) -> [u8; 32] {
+    fn delivery_digest(&self, number: usize) -> [u8; 32] {
         if number == 0 {
             return self.digest;
         }
         Sha256::new().chain_update(self.digest).chain_update((number as u64).to_le_bytes()).finalize().into()
     }
 
-    fn kept(&self, what: &What) -> Result<domain::Event, String> {
+    fn to_domain_event(&self, what: &ParsedEvent) -> Result<domain::Event, String> {
         match what {
-            What::Event(Event::Push(push)) => Ok(self.push(push)),
-            What::Event(Event::Created(change)) => {
-                Ok(self.activity(&Activity::of_ref(EventKind::Create, change)))
+            ParsedEvent::Event(Event::Push(push)) => Ok(self.push(push)),
+            ParsedEvent::Event(Event::Created(change)) => {
+                Ok(self.activity(&Activity::from_ref_change(EventKind::Create, change)))
             }
-            What::Event(Event::Deleted(change)) if self.event_name == "delete" => {
-                Ok(self.activity(&Activity::of_ref(EventKind::Delete, change)))
+            ParsedEvent::Event(Event::Deleted(change)) if self.event_name == "delete" => {
+                Ok(self.activity(&Activity::from_ref_change(EventKind::Delete, change)))
             }
-            What::Event(Event::Deleted(change)) => Err(format!("{} was deleted", change.git_ref)),
-            What::Event(Event::PullRequest(request)) => Ok(self.pull_request(request)),
-            What::Event(Event::Activity(activity)) => Ok(self.activity(activity)),
-            What::NoRun(reason) => Err(reason.clone()),
+            ParsedEvent::Event(Event::Deleted(change)) => Err(format!("{} was deleted", change.git_ref)),
+            ParsedEvent::Event(Event::PullRequest(request)) => Ok(self.pull_request(request)),
+            ParsedEvent::Event(Event::Activity(activity)) => Ok(self.activity(activity)),
+            ParsedEvent::NoRun(reason) => Err(reason.clone()),
         }
     }
 
-    fn implied(&self, what: &What) -> Option<domain::Event> {
+    fn implied(&self, what: &ParsedEvent) -> Option<domain::Event> {
         // Forges that call a push `push` also send `create` and `delete`.
         let is_alone = self.event_name != "push";
         match what {
-            What::Event(Event::PullRequest(request)) => Some(self.pull_request_target(request)),
-            What::Event(Event::Push(push)) if push.created && is_alone => {
+            ParsedEvent::Event(Event::PullRequest(request)) => Some(self.pull_request_target(request)),
+            ParsedEvent::Event(Event::Push(push)) if push.created && is_alone => {
                 let change = RefChange { git_ref: push.git_ref.clone(), commit: push.commit.clone() };
-                Some(self.activity(&Activity::of_ref(EventKind::Create, &change)))
+                Some(self.activity(&Activity::from_ref_change(EventKind::Create, &change)))
             }
-            What::Event(Event::Deleted(change)) if is_alone && self.event_name != "delete" => {
-                Some(self.activity(&Activity::of_ref(EventKind::Delete, change)))
+            ParsedEvent::Event(Event::Deleted(change)) if is_alone && self.event_name != "delete" => {
+                Some(self.activity(&Activity::from_ref_change(EventKind::Delete, change)))
             }
             _ => None,
         }
@@ -191,14 +194,14 @@ impl Received {
     }
 
     fn activity(&self, activity: &Activity) -> domain::Event {
-        let event = match &activity.place {
-            Place::DefaultBranch => domain::Event::of(activity.kind),
-            Place::Ref { git_ref, commit } => domain::Event {
+        let event = match &activity.target {
+            BuildTarget::DefaultBranch => domain::Event::of(activity.kind),
+            BuildTarget::Ref { git_ref, commit } => domain::Event {
                 git_ref: git_ref.clone(),
                 commit: commit.clone(),
                 ..domain::Event::of(activity.kind)
             },
-            Place::PullRequest(request) => {
+            BuildTarget::PullRequest(request) => {
                 domain::Event { kind: activity.kind, ..self.pull_request(request) }
             }
         };

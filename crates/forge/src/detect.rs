@@ -55,7 +55,7 @@ pub(crate) fn detect(headers: &dyn Headers) -> Option<(Forge, String)> {
         ("x-gogs-event", Forge::Gogs),
         ("x-github-event", Forge::GitHub),
         ("x-gitlab-event", Forge::GitLab),
-        ("x-event-key", bitbucket(headers)),
+        ("x-event-key", detect_bitbucket_edition(headers)),
     ];
     for (header, forge) in by_event {
         if let Some(event) = headers.get(header) {
@@ -68,7 +68,7 @@ pub(crate) fn detect(headers: &dyn Headers) -> Option<(Forge, String)> {
 /// Tells Bitbucket Cloud from Data Center. Data Center sends `X-Request-Id`, but a proxy may add that header
 /// to webhooks of Cloud as well. So Cloud's own headers are checked first. If a proxy removed them, the names
 /// of the events still differ.
-fn bitbucket(headers: &dyn Headers) -> Forge {
+fn detect_bitbucket_edition(headers: &dyn Headers) -> Forge {
     let header = ["x-hook-uuid", "x-request-uuid"].iter().any(|name| headers.get(name).is_some());
     let event = headers.get("x-event-key").unwrap_or_default();
     let cloud = header || event == "repo:push" || event.starts_with("pullrequest:");
@@ -87,22 +87,22 @@ pub(crate) fn delivery_id(forge: Forge, headers: &dyn Headers, digest: &[u8; 32]
         Forge::BitbucketDataCenter => "x-request-id",
         Forge::Generic => "webhook-id",
     };
-    usable(headers.get(header)?)
+    valid_delivery_id(headers.get(header)?)
 }
 
 /// GitLab's `Idempotency-Key` (since 17.4) is the same for all attempts to send one delivery.
 /// `X-Gitlab-Event-UUID` alone is not enough: events that trigger each other through GitLab's API share it.
 /// Together with the digest of the body it is unique.
 fn gitlab_id(headers: &dyn Headers, digest: &[u8; 32]) -> Option<String> {
-    if let Some(id) = headers.get("idempotency-key").and_then(usable) {
+    if let Some(id) = headers.get("idempotency-key").and_then(valid_delivery_id) {
         return Some(id);
     }
-    let event = usable(headers.get("x-gitlab-event-uuid")?)?;
-    usable(&format!("{event}/{}", hex::encode(&digest[..16])))
+    let event = valid_delivery_id(headers.get("x-gitlab-event-uuid")?)?;
+    valid_delivery_id(&format!("{event}/{}", hex::encode(&digest[..16])))
 }
 
 /// Returns a valid id. Without one, the digest of the body still identifies the webhook.
-pub(crate) fn usable(id: &str) -> Option<String> {
+pub(crate) fn valid_delivery_id(id: &str) -> Option<String> {
     let id = id.trim();
     let usable = (1..=200).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_graphic());
     usable.then(|| id.to_owned())

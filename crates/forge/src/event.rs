@@ -9,7 +9,7 @@ use crate::json::{Paths, Text};
 use crate::refs::CommitId;
 
 /// Limits a title or a name, in characters.
-const MAX_TITLE: usize = 200;
+const MAX_TITLE_CHARS: usize = 200;
 /// Limits the paths of a push.
 const MAX_PATHS: usize = 3000;
 /// Limits the labels of a pull request.
@@ -155,7 +155,7 @@ pub enum Action {
     ReadyForReview,
     ConvertedToDraft,
     /// Any other action, under the forge's own name, cut to 100 characters.
-    Unlisted(String),
+    Other(String),
 }
 
 impl Action {
@@ -172,7 +172,7 @@ impl Action {
             "unlabeled" => Self::Unlabeled,
             "ready_for_review" => Self::ReadyForReview,
             "converted_to_draft" => Self::ConvertedToDraft,
-            other => Self::Unlisted(other.chars().take(100).collect()),
+            other => Self::Other(other.chars().take(100).collect()),
         }
     }
 
@@ -189,7 +189,7 @@ impl Action {
             Self::Unlabeled => "unlabeled",
             Self::ReadyForReview => "ready_for_review",
             Self::ConvertedToDraft => "converted_to_draft",
-            Self::Unlisted(name) => name,
+            Self::Other(name) => name,
         }
     }
 }
@@ -211,7 +211,7 @@ impl Person {
     }
 
     pub(crate) fn new(login: &str, name: &str) -> Self {
-        Self { login: line(login), name: line(name) }
+        Self { login: title_line(login), name: title_line(name) }
     }
 }
 
@@ -251,7 +251,7 @@ impl Commit {
     /// The first line of the message, at most 200 characters.
     #[must_use]
     pub fn title(&self) -> String {
-        line(&self.message)
+        title_line(&self.message)
     }
 }
 
@@ -260,7 +260,7 @@ impl ChangedPaths {
     pub(crate) fn new<'a>(lists: impl Iterator<Item = &'a Paths>, mut whole: bool) -> Self {
         let mut paths = BTreeSet::new();
         for list in lists {
-            whole &= !list.cut;
+            whole &= !list.is_truncated;
             for path in list.iter() {
                 paths.insert(path);
                 if paths.len() > MAX_PATHS {
@@ -291,18 +291,18 @@ impl Push {
 }
 
 /// Cuts the names and the list to their limits.
-pub(crate) fn labels(names: impl Iterator<Item = Text>) -> Vec<String> {
-    names.map(|name| line(&name)).filter(|name| !name.is_empty()).take(MAX_LABELS).collect()
+pub(crate) fn limit_labels(names: impl Iterator<Item = Text>) -> Vec<String> {
+    names.map(|name| title_line(&name)).filter(|name| !name.is_empty()).take(MAX_LABELS).collect()
 }
 
 /// The first line, cut to the limit of a title.
-pub(crate) fn line(text: &str) -> String {
-    text.lines().next().unwrap_or_default().chars().take(MAX_TITLE).collect()
+pub(crate) fn title_line(text: &str) -> String {
+    text.lines().next().unwrap_or_default().chars().take(MAX_TITLE_CHARS).collect()
 }
 
 /// The result of a webhook, or of one of its events.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum What {
+pub enum ParsedEvent {
     /// An event that may start workflows.
     Event(Event),
     /// The reason why no run can follow, for the answer to the forge.

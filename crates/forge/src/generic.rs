@@ -5,12 +5,12 @@
 
 use serde::Deserialize;
 
-use crate::body::{Read, shown};
+use crate::body::{ParsedBody, excerpt};
 use crate::error::malformed;
 use crate::event::{Commit, Event, Person, Repository};
 use crate::json::Text;
 use crate::refs::{self, CommitId};
-use crate::{Rejected, What};
+use crate::{ParsedEvent, Rejected};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -28,22 +28,22 @@ struct Body {
     repository: String,
 }
 
-pub(crate) fn read(json: &[u8]) -> Result<Read, Rejected> {
+pub(crate) fn parse_webhook(json: &[u8]) -> Result<ParsedBody, Rejected> {
     let body: Body = serde_json::from_slice(json).map_err(malformed)?;
-    if !body.before.is_empty() && CommitId::read(&body.before) == CommitId::Unknown {
-        let found = shown(&body.before);
+    if !body.before.is_empty() && CommitId::parse(&body.before) == CommitId::Unknown {
+        let found = excerpt(&body.before);
         return Err(malformed(format!("before is {found:?}, expected 40 or 64 hexadecimal digits")));
     }
-    let what = refs::moved(&body.git_ref, &body.before, &body.after)?.map_or_else(
+    let parsed = refs::parse_ref_update(&body.git_ref, &body.before, &body.after)?.map_or_else(
         |other| other,
         |mut push| {
             push.head = Some(Commit::new(&Text::from(&*body.message), Person::default()));
-            What::Event(Event::Push(push))
+            ParsedEvent::Event(Event::Push(push))
         },
     );
-    Ok(Read {
+    Ok(ParsedBody {
         repository: Repository { name: Text::from(&*body.repository).into_string(), ..Repository::default() },
         sender: Person::new(&body.sender, ""),
-        what: vec![what],
+        events: vec![parsed],
     })
 }

@@ -1,6 +1,6 @@
 //! Gitea, and Forgejo, which uses the same format.
 //!
-//! Traps:
+//! Pitfalls:
 //! - Both also send GitHub's headers.
 //! - A push lists only the newest commits (five by default). `total_commits` has the full number, but only
 //!   since version 1.16.
@@ -13,19 +13,19 @@ use domain::EventKind;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::activity::{Activity, Comment, reviewed};
-use crate::body::{Read, no_run};
+use crate::activity::{Activity, Comment, into_review};
+use crate::body::{ParsedBody, no_run};
 use crate::event::{Action, Person};
-use crate::github::{Body, hub_status, pull_request};
-use crate::hub::{self, User};
+use crate::github::{Body, parse_pull_request, status_body};
+use crate::github_format::{self, User};
 use crate::json::{self, Object, Text};
 use crate::status::{self, Request, Status};
-use crate::{Rejected, What};
+use crate::{ParsedEvent, Rejected};
 
 /// The fields that GitHub does not have.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Own {
+struct GiteaFields {
     action: Text,
     sender: Object<User>,
     review: Object<Review>,
@@ -49,60 +49,64 @@ struct Package {
     kind: Text,
 }
 
-pub(crate) fn read(event: &str, json: &[u8]) -> Result<Read, Rejected> {
-    let what = match event {
-        "push" => hub::push(json, |push| push.total_commits.0 == Some(push.commits.items.len() as u64))?,
-        "create" => hub::created(json)?,
-        "delete" => hub::deleted(json)?,
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
+    let parsed = match event {
+        "push" => github_format::parse_push(json, |push| {
+            push.total_commits.0 == Some(push.commits.items.len() as u64)
+        })?,
+        "create" => github_format::parse_create(json)?,
+        "delete" => github_format::parse_delete(json)?,
         // `pull_request_sync` is the value of `X-Gitea-Event-Type`. Some versions also send it as
         // `X-Gitea-Event`.
         "pull_request" | "pull_request_sync" => {
             let body: Body = json::read(json)?;
-            let action = action(&body.action);
-            pull_request(event, body, action)?
+            let action = parse_action(&body.action);
+            parse_pull_request(event, body, action)?
         }
         "ping" => no_run("a ping: the webhook works"),
-        other => others(other, json)?,
+        other => parse_other_event(other, json)?,
     };
-    hub::read(json, vec![what])
+    github_format::parse_envelope(json, vec![parsed])
 }
 
-fn others(event: &str, json: &[u8]) -> Result<What, Rejected> {
-    let own: Own = json::read(json)?;
+fn parse_other_event(event: &str, json: &[u8]) -> Result<ParsedEvent, Rejected> {
+    let own: GiteaFields = json::read(json)?;
     let request = || {
         let body: Body = json::read(json)?;
-        pull_request(event, body, Action::from_name("reviewed"))
+        parse_pull_request(event, body, Action::from_name("reviewed"))
     };
-    let said = own.review.or_empty().content;
+    let body_text = own.review.or_empty().content;
     Ok(match event.strip_prefix("pull_request_").map(|name| name.trim_start_matches("review_")) {
-        Some("approved") => reviewed(request()?, "submitted", "approved", &said),
-        Some("rejected") => reviewed(request()?, "submitted", "changes_requested", &said),
+        Some("approved") => into_review(request()?, "submitted", "approved", &body_text),
+        Some("rejected") => into_review(request()?, "submitted", "changes_requested", &body_text),
         Some("comment") => {
             let author = Person::from(own.sender.or_empty());
-            Comment { action: "created", body: &said, url: "", author: &author, is_on_line: true }
-                .on(request()?)
+            Comment { action: "created", body: &body_text, url: "", author: &author, is_on_line: true }
+                .to_event(request()?)
         }
         _ if event == "wiki" => {
             let page = json!([{ "page_name": &*own.page, "title": &*own.page, "action": &*own.action }]);
-            Activity::new(EventKind::Gollum, "", &own.page).with(json!({ "pages": page })).into_what()
+            Activity::new(EventKind::Gollum, "", &own.page)
+                .with_details(json!({ "pages": page }))
+                .into_parsed()
         }
-        _ if event == "package" => package(&own.action, &own.package.or_empty()),
-        _ => hub::activity::read(event, json)?,
+        _ if event == "package" => parse_package(&own.action, &own.package.or_empty()),
+        _ => github_format::activity::parse_event(event, json)?,
     })
 }
 
-fn package(action: &str, package: &Package) -> What {
+fn parse_package(action: &str, package: &Package) -> ParsedEvent {
     let action = if action == "created" { "published" } else { action };
     let details = json!({ "registry_package": {
         "name": &*package.name,
         "package_type": &*package.kind,
         "package_version": { "version": &*package.version },
     } });
-    Activity::new(EventKind::RegistryPackage, action, &package.name).with(details).into_what()
+    Activity::new(EventKind::RegistryPackage, action, &package.name).with_details(details).into_parsed()
 }
 
 /// Converts an action of Gitea, Forgejo or Gogs.
-pub(crate) fn action(name: &str) -> Action {
+pub(crate) fn parse_action(name: &str) -> Action {
     match name {
         "synchronized" => Action::Synchronize,
         "label_updated" => Action::Labeled,
@@ -113,7 +117,7 @@ pub(crate) fn action(name: &str) -> Action {
 
 /// Builds the request for a commit status, like GitHub's. The limit of the description is not documented; 255
 /// is enough for one line.
-pub(crate) fn status(status: &Status<'_>) -> Request {
-    let path = format!("/repos/{}/statuses/{}", status::parts(status.repository), status.commit);
-    status::post(status, &path, "token", "application/json", &hub_status(status, 255))
+pub(crate) fn status_request(status: &Status<'_>) -> Request {
+    let path = format!("/repos/{}/statuses/{}", status::encode_path(status.repository), status.commit);
+    status::post(status, &path, "token", "application/json", &status_body(status, 255))
 }

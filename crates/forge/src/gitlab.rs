@@ -1,6 +1,6 @@
 //! GitLab.
 //!
-//! Traps:
+//! Pitfalls:
 //! - Webhooks of a whole installation always have the header "System Hook", so only `object_kind` in the body
 //!   tells the event.
 //! - `after` of an annotated tag is the id of the tag object. `checkout_sha` is the commit behind it.
@@ -21,20 +21,21 @@ use common::text::shorten;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::activity::reviewed;
-use crate::body::{Ids, Read, no_pull_request};
+use crate::activity::into_review;
+use crate::body::{IdPointers, ParsedBody, no_pull_request};
 use crate::error::malformed;
 use crate::event::{
-    Action, ChangedPaths, Commit, Event, Person, PullRequest, Push, Repository, Side, labels, line,
+    Action, ChangedPaths, Commit, Event, Person, PullRequest, Push, Repository, Side, limit_labels,
+    title_line,
 };
 use crate::json::{self, Flag, List, Number, Object, Paths, Text};
 use crate::refs::{self, CommitId};
 use crate::status::{self, Request, State, Status};
-use crate::{Rejected, What};
+use crate::{ParsedEvent, Rejected};
 
 /// The JSON paths of ids in the payload.
-pub(crate) const IDS: Ids =
-    Ids { sender: &["/user_id", "/user/id"], repository: &["/project_id", "/project/id"], owner: &[] };
+pub(crate) const IDS: IdPointers =
+    IdPointers { sender: &["/user_id", "/user/id"], repository: &["/project_id", "/project/id"], owner: &[] };
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -116,22 +117,22 @@ struct MergeRequest {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Changes {
-    draft: Object<Changed>,
-    title: Object<Changed>,
-    description: Object<Changed>,
-    target_branch: Object<Changed>,
-    labels: Object<ChangedLabels>,
+    draft: Object<FieldChange>,
+    title: Object<FieldChange>,
+    description: Object<FieldChange>,
+    target_branch: Object<FieldChange>,
+    labels: Object<LabelChange>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Changed {
+struct FieldChange {
     current: Flag,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct ChangedLabels {
+struct LabelChange {
     previous: List<Object<Label>>,
     current: List<Object<Label>>,
 }
@@ -142,14 +143,14 @@ struct Label {
     title: Text,
 }
 
-fn names(list: &List<Object<Label>>) -> Vec<String> {
-    labels(list.items.iter().filter_map(|label| Some(label.0.as_ref()?.title.clone())))
+fn label_names(list: &List<Object<Label>>) -> Vec<String> {
+    limit_labels(list.items.iter().filter_map(|label| Some(label.0.as_ref()?.title.clone())))
 }
 
-impl ChangedLabels {
+impl LabelChange {
     /// The label that was added or removed, if there is exactly one.
-    fn one(&self) -> Option<String> {
-        let (previous, current) = (names(&self.previous), names(&self.current));
+    fn single_label(&self) -> Option<String> {
+        let (previous, current) = (label_names(&self.previous), label_names(&self.current));
         let only = |of: &[String], others: &[String]| {
             of.iter().filter(|name| !others.contains(name)).cloned().collect()
         };
@@ -173,7 +174,7 @@ impl From<Project> for Repository {
     }
 }
 
-pub(crate) fn read(json: &[u8]) -> Result<Read, Rejected> {
+pub(crate) fn parse_webhook(json: &[u8]) -> Result<ParsedBody, Rejected> {
     let mut body: Body = json::read(json)?;
     let repository = body.project.0.take().unwrap_or_default().into();
     let user = body.user.0.clone().unwrap_or_default();
@@ -181,42 +182,42 @@ pub(crate) fn read(json: &[u8]) -> Result<Read, Rejected> {
         Person::new(&body.user_username.clone().or(user.username), &body.user_name.clone().or(user.name));
     // System hooks of old installations have only `event_name`.
     let kind = body.object_kind.clone().or(body.event_name.clone());
-    let what = match &*kind {
-        "push" | "tag_push" => push(body)?,
+    let parsed = match &*kind {
+        "push" | "tag_push" => parse_push(body)?,
         "merge_request" => {
             let action = body.object_attributes.0.as_ref().map(|request| request.action.clone());
-            let request = merge_request(body, &sender)?;
+            let request = parse_merge_request(body, &sender)?;
             match &*action.unwrap_or_default() {
-                "approved" | "approval" => reviewed(request, "submitted", "approved", ""),
-                "unapproved" | "unapproval" => reviewed(request, "dismissed", "dismissed", ""),
+                "approved" | "approval" => into_review(request, "submitted", "approved", ""),
+                "unapproved" | "unapproval" => into_review(request, "dismissed", "dismissed", ""),
                 _ => request,
             }
         }
-        other => activity::read(other, json, &sender, || {
+        other => activity::parse_event(other, json, &sender, || {
             let object_attributes = body.merge_request;
-            merge_request(Body { object_attributes, merge_request: Object::default(), ..body }, &sender)
+            parse_merge_request(Body { object_attributes, merge_request: Object::default(), ..body }, &sender)
         })?,
     };
-    Ok(Read { repository, sender, what: vec![what] })
+    Ok(ParsedBody { repository, sender, events: vec![parsed] })
 }
 
-fn push(body: Body) -> Result<What, Rejected> {
+fn parse_push(body: Body) -> Result<ParsedEvent, Rejected> {
     if body.git_ref.is_empty() {
         return Err(malformed("ref is missing, expected refs/heads/... or refs/tags/..."));
     }
-    let mut push = match refs::moved(&body.git_ref, &body.before, &body.after)? {
+    let mut push = match refs::parse_ref_update(&body.git_ref, &body.before, &body.after)? {
         Ok(push) => push,
         Err(other) => return Ok(other),
     };
-    if let CommitId::Id(commit) = CommitId::read(&body.checkout_sha) {
+    if let CommitId::Id(commit) = CommitId::parse(&body.checkout_sha) {
         push.commit = commit;
     }
-    Ok(What::Event(Event::Push(filled(push, body.commits, body.total_commits_count))))
+    Ok(ParsedEvent::Event(Event::Push(add_commits(push, body.commits, body.total_commits_count))))
 }
 
-fn filled(mut push: Push, commits: List<Object<ListedCommit>>, total: Number) -> Push {
+fn add_commits(mut push: Push, commits: List<Object<ListedCommit>>, total: Number) -> Push {
     let listed = commits.items.len() as u64;
-    let whole = !commits.cut && listed > 0 && total.0 == Some(listed);
+    let whole = !commits.is_truncated && listed > 0 && total.0 == Some(listed);
     let commits: Vec<_> = commits.items.into_iter().filter_map(|commit| commit.0).collect();
     let lists = commits.iter().flat_map(|commit| [&commit.added, &commit.removed, &commit.modified]);
     push.changed = ChangedPaths::new(lists, whole);
@@ -227,28 +228,32 @@ fn filled(mut push: Push, commits: List<Object<ListedCommit>>, total: Number) ->
     push
 }
 
-fn merge_request(body: Body, sender: &Person) -> Result<What, Rejected> {
+fn parse_merge_request(body: Body, sender: &Person) -> Result<ParsedEvent, Rejected> {
     let user = body.user.or_empty();
     let Some(attributes) = body.object_attributes.0 else { return Ok(no_pull_request("merge_request")) };
     let Some(number) = attributes.iid.0 else { return Ok(no_pull_request("merge_request")) };
     let changes = body.changes.or_empty();
-    let action = action(&attributes, &changes);
+    let action = parse_action(&attributes, &changes);
     let labelled = matches!(action, Action::Labeled | Action::Unlabeled);
-    let label = changes.labels.0.filter(|_| labelled).and_then(|changed| changed.one());
+    let label = changes.labels.0.filter(|_| labelled).and_then(|changed| changed.single_label());
     // The person who opens a merge request is its author. Later events contain only the number of the author,
     // which may match that of the sender.
     let by_author =
         &*attributes.action == "open" || user.id.0.is_some() && user.id.0 == attributes.author_id.0;
     let (source, target) = (attributes.source_project_id.0, attributes.target_project_id.0);
     let commit = attributes.last_commit.or_empty().id;
-    let head = side(attributes.source_branch, attributes.source, &commit)?;
-    let base = side(attributes.target_branch, attributes.target, "")?;
-    Ok(What::Event(Event::PullRequest(Box::new(PullRequest {
+    let head = parse_side(attributes.source_branch, attributes.source, &commit)?;
+    let base = parse_side(attributes.target_branch, attributes.target, "")?;
+    Ok(ParsedEvent::Event(Event::PullRequest(Box::new(PullRequest {
         action,
         number,
-        title: line(&attributes.title),
+        title: title_line(&attributes.title),
         body: attributes.description.into_string(),
-        labels: names(if attributes.labels.items.is_empty() { &body.labels } else { &attributes.labels }),
+        labels: label_names(if attributes.labels.items.is_empty() {
+            &body.labels
+        } else {
+            &attributes.labels
+        }),
         label: label.unwrap_or_default(),
         author: if by_author { sender.clone() } else { Person::default() },
         head,
@@ -256,34 +261,34 @@ fn merge_request(body: Body, sender: &Person) -> Result<What, Rejected> {
         from_fork: source.is_none() || source != target,
         draft: attributes.draft.0.or(attributes.work_in_progress.0) == Some(true),
         merged: &*attributes.state == "merged",
-        before: CommitId::read(&attributes.oldrev).or_empty(),
+        before: CommitId::parse(&attributes.oldrev).or_empty(),
         fetch_ref: format!("refs/merge-requests/{number}/head"),
     }))))
 }
 
-fn side(branch: Text, project: Object<Project>, commit: &str) -> Result<Side, Rejected> {
-    refs::branch(&branch)?;
+fn parse_side(branch: Text, project: Object<Project>, commit: &str) -> Result<Side, Rejected> {
+    refs::check_branch_name(&branch)?;
     Ok(Side {
         branch: branch.into_string(),
-        commit: CommitId::read(commit).or_empty(),
+        commit: CommitId::parse(commit).or_empty(),
         repository: project.or_empty().path_with_namespace.into_string(),
     })
 }
 
-fn action(request: &MergeRequest, changes: &Changes) -> Action {
+fn parse_action(request: &MergeRequest, changes: &Changes) -> Action {
     match &*request.action {
         "open" => Action::Opened,
         "reopen" => Action::Reopened,
         "close" | "merge" => Action::Closed,
         "update" if !request.oldrev.is_empty() => Action::Synchronize,
-        "update" => updated(changes),
+        "update" => classify_update(changes),
         other => Action::from_name(other),
     }
 }
 
 /// The action behind an update without new commits. Marking a draft also changes the title, so check the
 /// draft flag first.
-fn updated(changes: &Changes) -> Action {
+fn classify_update(changes: &Changes) -> Action {
     if let Some(draft) = changes.draft.0.as_ref().and_then(|draft| draft.current.0) {
         return if draft { Action::ConvertedToDraft } else { Action::ReadyForReview };
     }
@@ -294,13 +299,13 @@ fn updated(changes: &Changes) -> Action {
     match &changes.labels.0 {
         Some(labels) if labels.current.items.len() < labels.previous.items.len() => Action::Unlabeled,
         Some(_) => Action::Labeled,
-        None => Action::Unlisted("update".to_owned()),
+        None => Action::Other("update".to_owned()),
     }
 }
 
 /// Builds the request for a commit status. The whole path of the project is one segment of the URL. GitLab
 /// accepts a `target_url` of at most 255 characters, so a longer one is left out.
-pub(crate) fn status(status: &Status<'_>) -> Request {
+pub(crate) fn status_request(status: &Status<'_>) -> Request {
     let state = match status.state {
         State::Pending => "pending",
         State::Running => "running",
@@ -310,12 +315,12 @@ pub(crate) fn status(status: &Status<'_>) -> Request {
     };
     let mut body = json!({
         "state": state,
-        "name": status::name(status.context, 255),
+        "name": status::shorten_unique(status.context, 255),
         "description": shorten(status.description, 255),
     });
     if status.target_url.len() <= 255 {
         body["target_url"] = status.target_url.into();
     }
-    let path = format!("/projects/{}/statuses/{}", status::part(status.repository), status.commit);
+    let path = format!("/projects/{}/statuses/{}", status::encode_segment(status.repository), status.commit);
     status::post(status, &path, "Bearer", "application/json", &body)
 }

@@ -1,6 +1,6 @@
 //! Gogs.
 //!
-//! Traps:
+//! Pitfalls:
 //! - A pushed tag is sent only as `create`, without a push and without commits. Old versions do not even send
 //!   the commit id. A pushed branch is sent as `create` and as `push`.
 //! - A push lists only the newest commits and does not say how many there are.
@@ -9,12 +9,12 @@
 
 use serde::Deserialize;
 
-use crate::body::{Read, no_pull_request};
-use crate::event::{Event, PullRequest, Push, Side, line};
-use crate::hub::{self, HubRepository, Label, User};
+use crate::body::{ParsedBody, no_pull_request};
+use crate::event::{Event, PullRequest, Push, Side, title_line};
+use crate::github_format::{self, GitHubRepository, Label, User};
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs::{self, CommitId};
-use crate::{Rejected, What, gitea};
+use crate::{ParsedEvent, Rejected, gitea};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -33,48 +33,48 @@ struct GogsPullRequest {
     labels: List<Object<Label>>,
     user: Object<User>,
     head_branch: Text,
-    head_repo: Object<HubRepository>,
+    head_repo: Object<GitHubRepository>,
     base_branch: Text,
-    base_repo: Object<HubRepository>,
+    base_repo: Object<GitHubRepository>,
     merged: Flag,
 }
 
-pub(crate) fn read(event: &str, json: &[u8]) -> Result<Read, Rejected> {
-    let what = match event {
-        "push" => hub::push(json, |_| false)?,
-        "create" => created(json)?,
-        "delete" => hub::deleted(json)?,
-        "pull_request" => pull_request(event, json)?,
-        other => hub::activity::read(other, json)?,
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
+    let parsed = match event {
+        "push" => github_format::parse_push(json, |_| false)?,
+        "create" => parse_create(json)?,
+        "delete" => github_format::parse_delete(json)?,
+        "pull_request" => parse_pull_request(event, json)?,
+        other => github_format::activity::parse_event(other, json)?,
     };
-    hub::read(json, vec![what])
+    github_format::parse_envelope(json, vec![parsed])
 }
 
 /// Treats the creation of a tag as a push, because Gogs sends no other event for it.
-fn created(json: &[u8]) -> Result<What, Rejected> {
-    let change = match hub::change(json)? {
+fn parse_create(json: &[u8]) -> Result<ParsedEvent, Rejected> {
+    let change = match github_format::parse_ref_change(json)? {
         Ok(change) => change,
         Err(other) => return Ok(other),
     };
     if !change.git_ref.starts_with("refs/tags/") {
-        return Ok(What::Event(Event::Created(change)));
+        return Ok(ParsedEvent::Event(Event::Created(change)));
     }
-    let after = CommitId::read(&change.commit);
-    Ok(What::Event(Event::Push(Push::new(change.git_ref, &CommitId::Zero, &after))))
+    let after = CommitId::parse(&change.commit);
+    Ok(ParsedEvent::Event(Event::Push(Push::new(change.git_ref, &CommitId::Zero, &after))))
 }
 
-fn pull_request(event: &str, json: &[u8]) -> Result<What, Rejected> {
+fn parse_pull_request(event: &str, json: &[u8]) -> Result<ParsedEvent, Rejected> {
     let body: Body = json::read(json)?;
     let Some(pr) = body.pull_request.0 else { return Ok(no_pull_request(event)) };
     let Some(number) = pr.number.0.or(body.number.0) else { return Ok(no_pull_request(event)) };
-    let head = side(pr.head_branch, pr.head_repo)?;
-    let base = side(pr.base_branch, pr.base_repo)?;
-    Ok(What::Event(Event::PullRequest(Box::new(PullRequest {
-        action: gitea::action(&body.action),
+    let head = parse_side(pr.head_branch, pr.head_repo)?;
+    let base = parse_side(pr.base_branch, pr.base_repo)?;
+    Ok(ParsedEvent::Event(Event::PullRequest(Box::new(PullRequest {
+        action: gitea::parse_action(&body.action),
         number,
-        title: line(&pr.title),
+        title: title_line(&pr.title),
         body: pr.body.into_string(),
-        labels: hub::label_names(pr.labels),
+        labels: github_format::label_names(pr.labels),
         label: String::new(),
         author: pr.user.or_empty().into(),
         from_fork: head.is_fork_of(&base),
@@ -87,8 +87,8 @@ fn pull_request(event: &str, json: &[u8]) -> Result<What, Rejected> {
     }))))
 }
 
-fn side(branch: Text, repository: Object<HubRepository>) -> Result<Side, Rejected> {
-    refs::branch(&branch)?;
+fn parse_side(branch: Text, repository: Object<GitHubRepository>) -> Result<Side, Rejected> {
+    refs::check_branch_name(&branch)?;
     let repository = repository.or_empty().full_name.into_string();
     Ok(Side { branch: branch.into_string(), commit: String::new(), repository })
 }

@@ -14,9 +14,9 @@ use crate::Rejected;
 use crate::error::malformed;
 
 /// Limits a text, in bytes. This is the longest path on Linux, and longer than any ref.
-const MAX_TEXT: usize = 4096;
+const MAX_TEXT_BYTES: usize = 4096;
 /// Limits the elements of a list. No forge lists more commits for a push.
-const MAX_LIST: usize = 4096;
+const MAX_LIST_ITEMS: usize = 4096;
 
 /// Reads a body. It must be a JSON object.
 pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejected> {
@@ -26,13 +26,13 @@ pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejected> {
 
 /// Replaces each unpaired surrogate escape with U+FFFD. A text that was cut in the middle of a character must
 /// not cause the body to be refused.
-pub(crate) fn repaired(json: Cow<'_, [u8]>) -> Cow<'_, [u8]> {
+pub(crate) fn repair_surrogates(json: Cow<'_, [u8]>) -> Cow<'_, [u8]> {
     let mut json = json;
     let mut at = 0;
     while let Some(found) = json.get(at..).and_then(|rest| rest.iter().position(|byte| *byte == b'\\')) {
         let here = at + found;
         at = match (surrogate(&json, here), surrogate(&json, here + 6)) {
-            (Some(Half::First), Some(Half::Second)) => here + 12,
+            (Some(SurrogateHalf::First), Some(SurrogateHalf::Second)) => here + 12,
             (Some(_), _) => {
                 json.to_mut()[here..here + 6].copy_from_slice(b"\\ufffd");
                 here + 6
@@ -44,17 +44,17 @@ pub(crate) fn repaired(json: Cow<'_, [u8]>) -> Cow<'_, [u8]> {
     json
 }
 
-enum Half {
+enum SurrogateHalf {
     First,
     Second,
 }
 
 /// The half of a surrogate pair that is escaped at this position, if any.
-fn surrogate(json: &[u8], at: usize) -> Option<Half> {
+fn surrogate(json: &[u8], at: usize) -> Option<SurrogateHalf> {
     let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
     match u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()? {
-        0xd800..=0xdbff => Some(Half::First),
-        0xdc00..=0xdfff => Some(Half::Second),
+        0xd800..=0xdbff => Some(SurrogateHalf::First),
+        0xdc00..=0xdfff => Some(SurrogateHalf::Second),
         _ => None,
     }
 }
@@ -77,7 +77,7 @@ pub(crate) struct Object<T>(pub Option<T>);
 #[derive(Debug, Clone)]
 pub(crate) struct List<T> {
     pub items: Vec<T>,
-    pub cut: bool,
+    pub is_truncated: bool,
 }
 
 /// A list of paths, without the empty ones. They share one text, because thousands of commits may each list
@@ -86,7 +86,7 @@ pub(crate) struct List<T> {
 pub(crate) struct Paths {
     text: String,
     ends: Vec<u32>,
-    pub cut: bool,
+    pub is_truncated: bool,
 }
 
 impl Paths {
@@ -117,7 +117,7 @@ impl Deref for Text {
 
 impl From<&str> for Text {
     fn from(text: &str) -> Self {
-        Self(text[..text.floor_char_boundary(MAX_TEXT)].to_owned())
+        Self(text[..text.floor_char_boundary(MAX_TEXT_BYTES)].to_owned())
     }
 }
 
@@ -136,12 +136,12 @@ impl<T: Default> Object<T> {
 
 impl<T> Default for List<T> {
     fn default() -> Self {
-        Self { items: Vec::new(), cut: false }
+        Self { items: Vec::new(), is_truncated: false }
     }
 }
 
 /// A value of any type. At most one field is set.
-struct Any<T, I> {
+struct AnyValue<T, I> {
     text: Text,
     number: Number,
     flag: Flag,
@@ -149,7 +149,7 @@ struct Any<T, I> {
     list: List<I>,
 }
 
-impl<T, I> Default for Any<T, I> {
+impl<T, I> Default for AnyValue<T, I> {
     fn default() -> Self {
         Self {
             text: Text::default(),
@@ -164,57 +164,57 @@ impl<T, I> Default for Any<T, I> {
 struct AnyVisitor<T, I>(PhantomData<(T, I)>);
 
 impl<'de, T: Deserialize<'de>, I: Deserialize<'de>> Visitor<'de> for AnyVisitor<T, I> {
-    type Value = Any<T, I>;
+    type Value = AnyValue<T, I>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("any JSON")
     }
 
     fn visit_unit<E>(self) -> Result<Self::Value, E> {
-        Ok(Any::default())
+        Ok(AnyValue::default())
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<Self::Value, E> {
-        Ok(Any { flag: Flag(Some(value)), ..Any::default() })
+        Ok(AnyValue { flag: Flag(Some(value)), ..AnyValue::default() })
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<Self::Value, E> {
-        Ok(Any { number: Number(Some(value)), ..Any::default() })
+        Ok(AnyValue { number: Number(Some(value)), ..AnyValue::default() })
     }
 
     fn visit_i64<E>(self, _: i64) -> Result<Self::Value, E> {
-        Ok(Any::default())
+        Ok(AnyValue::default())
     }
 
     fn visit_f64<E>(self, _: f64) -> Result<Self::Value, E> {
-        Ok(Any::default())
+        Ok(AnyValue::default())
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Self::Value, E> {
-        Ok(Any { text: Text::from(value), ..Any::default() })
+        Ok(AnyValue { text: Text::from(value), ..AnyValue::default() })
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
         let mut list = List::default();
-        while list.items.len() < MAX_LIST {
+        while list.items.len() < MAX_LIST_ITEMS {
             match seq.next_element()? {
                 Some(item) => list.items.push(item),
-                None => return Ok(Any { list, ..Any::default() }),
+                None => return Ok(AnyValue { list, ..AnyValue::default() }),
             }
         }
         while seq.next_element::<IgnoredAny>()?.is_some() {
-            list.cut = true;
+            list.is_truncated = true;
         }
-        Ok(Any { list, ..Any::default() })
+        Ok(AnyValue { list, ..AnyValue::default() })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
         let object = Object(Some(T::deserialize(MapAccessDeserializer::new(map))?));
-        Ok(Any { object, ..Any::default() })
+        Ok(AnyValue { object, ..AnyValue::default() })
     }
 }
 
-fn any<'de, D, T, I>(deserializer: D) -> Result<Any<T, I>, D::Error>
+fn deserialize_any_value<'de, D, T, I>(deserializer: D) -> Result<AnyValue<T, I>, D::Error>
 where
     D: Deserializer<'de>,
     T: Deserialize<'de>,
@@ -225,38 +225,38 @@ where
 
 impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(any::<D, IgnoredAny, IgnoredAny>(deserializer)?.text)
+        Ok(deserialize_any_value::<D, IgnoredAny, IgnoredAny>(deserializer)?.text)
     }
 }
 
 impl<'de> Deserialize<'de> for Number {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(any::<D, IgnoredAny, IgnoredAny>(deserializer)?.number)
+        Ok(deserialize_any_value::<D, IgnoredAny, IgnoredAny>(deserializer)?.number)
     }
 }
 
 impl<'de> Deserialize<'de> for Flag {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(any::<D, IgnoredAny, IgnoredAny>(deserializer)?.flag)
+        Ok(deserialize_any_value::<D, IgnoredAny, IgnoredAny>(deserializer)?.flag)
     }
 }
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(any::<D, T, IgnoredAny>(deserializer)?.object)
+        Ok(deserialize_any_value::<D, T, IgnoredAny>(deserializer)?.object)
     }
 }
 
 impl<'de, I: Deserialize<'de>> Deserialize<'de> for List<I> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(any::<D, IgnoredAny, I>(deserializer)?.list)
+        Ok(deserialize_any_value::<D, IgnoredAny, I>(deserializer)?.list)
     }
 }
 
 impl<'de> Deserialize<'de> for Paths {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let list = List::<Text>::deserialize(deserializer)?;
-        let mut paths = Self { cut: list.cut, ..Self::default() };
+        let mut paths = Self { is_truncated: list.is_truncated, ..Self::default() };
         for path in list.items.iter().filter(|path| !path.is_empty()) {
             paths.text.push_str(path);
             // A list has at most 4096 texts of 4096 bytes.

@@ -7,36 +7,36 @@
 mod activity;
 pub mod app;
 mod bitbucket;
+mod bitbucket_server;
 mod body;
 mod deliveries;
 mod detect;
 mod error;
 mod event;
+mod full_payload;
 mod generic;
 mod gitea;
 mod github;
+mod github_format;
 mod gitlab;
 mod gogs;
 mod headers;
-mod hub;
 mod json;
 pub mod missed;
 mod payload;
 mod refs;
-mod shortened;
 mod signature;
-mod stash;
 pub mod status;
+mod truncating_json;
 mod webhook;
-mod whole;
 
-pub use activity::{Activity, Place};
+pub use activity::{Activity, BuildTarget};
 pub use deliveries::{Deliveries, Delivery};
 pub use detect::Forge;
 pub use error::Rejected;
 pub use event::{
-    Action, ChangedPaths, Commit, Event, Person, PullRequest, Push, RefChange, RefKind, Repository, Side,
-    What,
+    Action, ChangedPaths, Commit, Event, ParsedEvent, Person, PullRequest, Push, RefChange, RefKind,
+    Repository, Side,
 };
 pub use headers::Headers;
 pub use signature::check_secret;

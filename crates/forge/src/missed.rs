@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::Forge;
 use crate::json::{List, Number, Object, Text};
-use crate::status::{Request, part, parts};
+use crate::status::{Request, encode_path, encode_segment};
 
 /// The webhooks of a repository on its forge.
 #[derive(Clone, Copy)]
@@ -32,7 +32,7 @@ impl Hooks<'_> {
     /// Lists the webhooks of the repository. None for a forge without this API.
     #[must_use]
     pub fn list(&self) -> Option<Request> {
-        self.base().map(|base| self.request("GET", format!("{base}?per_page=100")))
+        self.hooks_url().map(|base| self.request("GET", format!("{base}?per_page=100")))
     }
 
     /// Lists the latest delivery attempts of a webhook, or those on a [`next_page`].
@@ -43,7 +43,7 @@ impl Hooks<'_> {
             _ => "deliveries?per_page=100",
         };
         let page = page.map(|page| format!("&{page}")).unwrap_or_default();
-        self.base().map(|base| self.request("GET", format!("{base}/{hook}/{last}{page}")))
+        self.hooks_url().map(|base| self.request("GET", format!("{base}/{hook}/{last}{page}")))
     }
 
     /// Requests another delivery attempt.
@@ -53,14 +53,14 @@ impl Hooks<'_> {
             Forge::GitLab => format!("events/{attempt}/resend"),
             _ => format!("deliveries/{attempt}/attempts"),
         };
-        self.base().map(|base| self.request("POST", format!("{base}/{hook}/{what}")))
+        self.hooks_url().map(|base| self.request("POST", format!("{base}/{hook}/{what}")))
     }
 
-    fn base(&self) -> Option<String> {
+    fn hooks_url(&self) -> Option<String> {
         let api = self.api_url.trim_end_matches('/');
         match self.forge {
-            Forge::GitHub => Some(format!("{api}/repos/{}/hooks", parts(self.repository))),
-            Forge::GitLab => Some(format!("{api}/projects/{}/hooks", part(self.repository))),
+            Forge::GitHub => Some(format!("{api}/repos/{}/hooks", encode_path(self.repository))),
+            Forge::GitLab => Some(format!("{api}/projects/{}/hooks", encode_segment(self.repository))),
             _ => None,
         }
     }
@@ -76,7 +76,7 @@ impl Hooks<'_> {
 }
 
 /// The objects of a list in a forge's answer. Empty if it is no list.
-fn objects<T: DeserializeOwned>(json: &[u8]) -> Vec<T> {
+fn parse_object_list<T: DeserializeOwned>(json: &[u8]) -> Vec<T> {
     let list: List<Object<T>> = serde_json::from_slice(json).unwrap_or_default();
     list.items.into_iter().filter_map(|item| item.0).collect()
 }
@@ -99,7 +99,7 @@ struct HookConfig {
 /// begins with `public` is used.
 #[must_use]
 pub fn own_hook(list: &[u8], name: &str, public: &str) -> Option<u64> {
-    let hooks: Vec<Hook> = objects(list);
+    let hooks: Vec<Hook> = parse_object_list(list);
     let path = format!("/v1/hooks/{name}");
     // GitHub has the URL below `config`.
     let url = |hook: &Hook| {
@@ -127,7 +127,7 @@ pub fn next_page(link: &str) -> Option<String> {
 
 /// An event that was never delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Missed {
+pub struct MissedEvent {
     /// The id that all delivery attempts of the event share.
     pub event: String,
     /// The id of the latest attempt.
@@ -144,7 +144,7 @@ pub struct Attempts(BTreeMap<String, Vec<(u64, u16)>>);
 impl Attempts {
     /// Reads a page of attempts.
     pub fn read(&mut self, page: &[u8]) {
-        for attempt in objects::<Attempt>(page) {
+        for attempt in parse_object_list::<DeliveryAttempt>(page) {
             let (Some(id), code) = (attempt.id.0, attempt.code()) else { continue };
             let event = attempt.event().unwrap_or_else(|| id.to_string());
             self.0.entry(event).or_default().push((id, code));
@@ -158,13 +158,13 @@ impl Attempts {
         Some((ids().min()?, ids().max()?))
     }
 
-    /// The events that were never delivered, oldest first. Leaves out events that were rejected as invalid.
+    /// The events that were never delivered, oldest first. Skips events that were rejected as invalid.
     #[must_use]
-    pub fn missed(self) -> Vec<Missed> {
+    pub fn missed(self) -> Vec<MissedEvent> {
         let of = |(event, tries): (String, Vec<(u64, u16)>)| {
-            let all_may_pass = tries.iter().all(|(_, code)| may_pass(*code));
+            let all_may_pass = tries.iter().all(|(_, code)| is_transient(*code));
             let attempt = tries.first().filter(|_| all_may_pass)?.0;
-            Some(Missed { event, attempt, tries: tries.len() as u32 })
+            Some(MissedEvent { event, attempt, tries: tries.len() as u32 })
         };
         let mut missed: Vec<_> = self.0.into_iter().filter_map(of).collect();
         missed.sort_by_key(|one| one.attempt);
@@ -174,7 +174,7 @@ impl Attempts {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Attempt {
+struct DeliveryAttempt {
     id: Number,
     guid: Text,
     request_headers: Object<RequestHeaders>,
@@ -189,7 +189,7 @@ struct RequestHeaders {
     idempotency_key: Text,
 }
 
-impl Attempt {
+impl DeliveryAttempt {
     /// The id that all attempts of an event share.
     fn event(self) -> Option<String> {
         let id = self.guid.or(self.request_headers.or_empty().idempotency_key);
@@ -203,7 +203,7 @@ impl Attempt {
     }
 }
 
-fn may_pass(code: u16) -> bool {
+fn is_transient(code: u16) -> bool {
     matches!(code, 0 | 408 | 429 | 500..=599)
 }
 

@@ -9,16 +9,16 @@ use domain::limits::MAX_PAYLOAD_BYTES;
 use serde_json::{Value, json};
 
 use crate::event::{Person, PullRequest, Push, Repository, Side};
-use crate::{Action, Activity, Place, Received};
+use crate::{Action, Activity, BuildTarget, Received};
 
-const ZEROS: &str = "0000000000000000000000000000000000000000";
+const ZERO_COMMIT: &str = "0000000000000000000000000000000000000000";
 
 pub(crate) fn push(received: &Received, push: &Push) -> String {
     let head = push.head.as_ref().map(|head| {
         json!({ "id": push.commit, "message": head.message, "author": {
             "name": head.author.name, "username": head.author.login } })
     });
-    let before = if push.created && push.before.is_empty() { ZEROS } else { &push.before };
+    let before = if push.created && push.before.is_empty() { ZERO_COMMIT } else { &push.before };
     let mut payload = json!({
         "ref": push.git_ref,
         "before": before,
@@ -28,26 +28,26 @@ pub(crate) fn push(received: &Received, push: &Push) -> String {
         "forced": push.forced,
         "head_commit": head,
         "pusher": { "name": received.sender.shown() },
-        "sender": person(&received.sender),
-        "repository": repository(&received.repository),
+        "sender": person_json(&received.sender),
+        "repository": repository_json(&received.repository),
     });
     if push.changed.whole {
         payload["changed_paths"] = json!(push.changed.paths);
     }
-    capped(payload)
+    serialize_within_limit(payload)
 }
 
 pub(crate) fn pull_request(received: &Received, request: &PullRequest) -> String {
-    capped(requested(received, request))
+    serialize_within_limit(pull_request_payload(received, request))
 }
 
 /// The payload of an event that is neither a push nor a pull request.
 pub(crate) fn activity(received: &Received, activity: &Activity) -> String {
-    let mut payload = match &activity.place {
-        Place::PullRequest(request) => requested(received, request),
-        Place::DefaultBranch | Place::Ref { .. } => json!({
-            "sender": person(&received.sender),
-            "repository": repository(&received.repository),
+    let mut payload = match &activity.target {
+        BuildTarget::PullRequest(request) => pull_request_payload(received, request),
+        BuildTarget::DefaultBranch | BuildTarget::Ref { .. } => json!({
+            "sender": person_json(&received.sender),
+            "repository": repository_json(&received.repository),
         }),
     };
     if let Some(payload) = payload.as_object_mut() {
@@ -57,10 +57,10 @@ pub(crate) fn activity(received: &Received, activity: &Activity) -> String {
             payload.insert("action".to_owned(), json!(activity.action));
         }
     }
-    capped(payload)
+    serialize_within_limit(payload)
 }
 
-fn requested(received: &Received, request: &PullRequest) -> Value {
+fn pull_request_payload(received: &Received, request: &PullRequest) -> Value {
     let closed = request.merged || request.action == Action::Closed;
     let mut payload = json!({
         "action": request.action.as_str(),
@@ -73,12 +73,12 @@ fn requested(received: &Received, request: &PullRequest) -> Value {
             "state": if closed { "closed" } else { "open" },
             "draft": request.draft,
             "merged": request.merged,
-            "user": person(&request.author),
-            "head": side(&request.head, request.from_fork),
-            "base": side(&request.base, false),
+            "user": person_json(&request.author),
+            "head": side_json(&request.head, request.from_fork),
+            "base": side_json(&request.base, false),
         },
-        "sender": person(&received.sender),
-        "repository": repository(&received.repository),
+        "sender": person_json(&received.sender),
+        "repository": repository_json(&received.repository),
     });
     if !request.label.is_empty() {
         payload["label"] = json!({ "name": request.label });
@@ -90,12 +90,12 @@ fn requested(received: &Received, request: &PullRequest) -> Value {
     payload
 }
 
-fn person(person: &Person) -> Value {
+fn person_json(person: &Person) -> Value {
     json!({ "login": person.shown(), "name": person.name })
 }
 
 /// A deleted repository is null, as on GitHub.
-fn side(side: &Side, fork: bool) -> Value {
+fn side_json(side: &Side, fork: bool) -> Value {
     let repo = match side.repository.as_str() {
         "" => Value::Null,
         name => json!({ "full_name": name, "fork": fork }),
@@ -103,7 +103,7 @@ fn side(side: &Side, fork: bool) -> Value {
     json!({ "ref": side.branch, "sha": side.commit, "repo": repo })
 }
 
-fn repository(repository: &Repository) -> Value {
+fn repository_json(repository: &Repository) -> Value {
     let (owner, name) = repository.name.rsplit_once('/').unwrap_or(("", &repository.name));
     json!({
         "name": name,
@@ -118,7 +118,7 @@ fn repository(repository: &Repository) -> Value {
 
 /// Converts to text within the size limit. First drops the changed paths, then the repository, and at last
 /// everything.
-fn capped(mut payload: Value) -> String {
+fn serialize_within_limit(mut payload: Value) -> String {
     for dropped in ["changed_paths", "repository"] {
         let text = payload.to_string();
         if text.len() <= MAX_PAYLOAD_BYTES {
@@ -172,7 +172,7 @@ mod tests {
         let read = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
         let few = read(&push(&received("https://h"), &pushed(vec!["a\nb".to_owned()])));
         assert_eq!((&few["changed_paths"][0], &few["ref"]), (&json!("a\nb"), &json!("refs/heads/`id`")));
-        assert_eq!((few["before"].as_str(), &few["forced"]), (Some(ZEROS), &Value::Null));
+        assert_eq!((few["before"].as_str(), &few["forced"]), (Some(ZERO_COMMIT), &Value::Null));
         assert_eq!(few["repository"]["owner"]["login"], "group/sub");
         let many = read(&push(&received("https://h"), &pushed(vec!["x".repeat(100); 3000])));
         assert!(many["changed_paths"].is_null() && many["repository"]["html_url"] == "https://h");

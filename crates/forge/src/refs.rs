@@ -1,10 +1,10 @@
 //! Checks names of refs and commit ids from outside. Only names that git cannot mistake for anything else
 //! pass.
 
-use crate::body::{no_run, shown};
+use crate::body::{excerpt, no_run};
 use crate::error::malformed;
 use crate::event::{Event, Push, RefChange, RefKind};
-use crate::{Rejected, What};
+use crate::{ParsedEvent, Rejected};
 
 /// A commit id from outside.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) enum CommitId {
 }
 
 impl CommitId {
-    pub(crate) fn read(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         if !matches!(text.len(), 40 | 64) || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
             return Self::Unknown;
         }
@@ -35,16 +35,20 @@ impl CommitId {
 }
 
 /// Converts the move of a ref to a push or a deletion. `after` is required, `before` is not.
-pub(crate) fn moved(git_ref: &str, before: &str, after: &str) -> Result<Result<Push, What>, Rejected> {
-    if let Some(elsewhere) = checked(git_ref)? {
+pub(crate) fn parse_ref_update(
+    git_ref: &str,
+    before: &str,
+    after: &str,
+) -> Result<Result<Push, ParsedEvent>, Rejected> {
+    if let Some(elsewhere) = check_ref(git_ref)? {
         return Ok(Err(elsewhere));
     }
-    let (from, to) = (CommitId::read(before), CommitId::read(after));
+    let (from, to) = (CommitId::parse(before), CommitId::parse(after));
     match to {
         CommitId::Unknown => {
-            Err(malformed(format!("after is {:?}, expected 40 or 64 hexadecimal digits", shown(after))))
+            Err(malformed(format!("after is {:?}, expected 40 or 64 hexadecimal digits", excerpt(after))))
         }
-        CommitId::Zero => Ok(Err(What::Event(Event::Deleted(RefChange {
+        CommitId::Zero => Ok(Err(ParsedEvent::Event(Event::Deleted(RefChange {
             git_ref: git_ref.to_owned(),
             commit: from.or_empty(),
         })))),
@@ -53,44 +57,48 @@ pub(crate) fn moved(git_ref: &str, before: &str, after: &str) -> Result<Result<P
 }
 
 /// Converts a created or deleted branch or tag. Forges send its short name.
-pub(crate) fn change(kind: &str, name: &str, commit: &str) -> Result<Result<RefChange, What>, Rejected> {
+pub(crate) fn parse_ref_change(
+    kind: &str,
+    name: &str,
+    commit: &str,
+) -> Result<Result<RefChange, ParsedEvent>, Rejected> {
     let kind = match kind {
         "branch" => RefKind::Branch,
         "tag" => RefKind::Tag,
         // GitHub announces a new repository this way.
-        other => return Ok(Err(no_run(format!("a {:?} is neither a branch nor a tag", shown(other))))),
+        other => return Ok(Err(no_run(format!("a {:?} is neither a branch nor a tag", excerpt(other))))),
     };
-    let git_ref = full(kind, name)?;
-    Ok(Ok(RefChange { git_ref, commit: CommitId::read(commit).or_empty() }))
+    let git_ref = full_ref(kind, name)?;
+    Ok(Ok(RefChange { git_ref, commit: CommitId::parse(commit).or_empty() }))
 }
 
 /// The full name of a branch or tag.
-pub(crate) fn full(kind: RefKind, name: &str) -> Result<String, Rejected> {
+pub(crate) fn full_ref(kind: RefKind, name: &str) -> Result<String, Rejected> {
     let prefix = match kind {
         RefKind::Branch => "refs/heads/",
         RefKind::Tag => "refs/tags/",
     };
     let git_ref = format!("{prefix}{name}");
-    checked(&git_ref)?;
+    check_ref(&git_ref)?;
     Ok(git_ref)
 }
 
 /// Refuses a branch name that git could mistake for anything else. An empty name is allowed, because a fork
 /// and its branch may be deleted.
-pub(crate) fn branch(name: &str) -> Result<(), Rejected> {
-    if name.is_empty() { Ok(()) } else { full(RefKind::Branch, name).map(drop) }
+pub(crate) fn check_branch_name(name: &str) -> Result<(), Rejected> {
+    if name.is_empty() { Ok(()) } else { full_ref(RefKind::Branch, name).map(drop) }
 }
 
 /// A commit id, which may be cut to seven digits or more. Empty if invalid.
-pub(crate) fn beginning(commit: &str) -> String {
+pub(crate) fn parse_short_commit(commit: &str) -> String {
     let usable = (7..=64).contains(&commit.len()) && commit.bytes().all(|b| b.is_ascii_hexdigit());
     if usable { commit.to_ascii_lowercase() } else { String::new() }
 }
 
 /// Refuses a name that git could mistake for anything but a ref. Returns a result for a valid ref that is
 /// neither a branch nor a tag.
-fn checked(git_ref: &str) -> Result<Option<What>, Rejected> {
-    let bad = |why: &str| Err(malformed(format!("ref is {:?}, {why}", shown(git_ref))));
+fn check_ref(git_ref: &str) -> Result<Option<ParsedEvent>, Rejected> {
+    let bad = |why: &str| Err(malformed(format!("ref is {:?}, {why}", excerpt(git_ref))));
     if git_ref.len() > 255 {
         return bad("expected at most 255 bytes");
     }

@@ -3,8 +3,8 @@
 use sha2::{Digest, Sha256};
 
 use crate::{
-    Forge, Headers, Person, Rejected, Repository, What, bitbucket, body, detect, generic, gitea, github,
-    gitlab, gogs, json, signature, stash,
+    Forge, Headers, ParsedEvent, Person, Rejected, Repository, bitbucket, bitbucket_server, body, detect,
+    generic, gitea, github, gitlab, gogs, json, signature,
 };
 
 /// A webhook with a valid signature.
@@ -25,7 +25,7 @@ pub struct Received {
     pub digest: [u8; 32],
     /// The events in the webhook, in the order of the body. Usually one; several if a push moved several
     /// refs. Never empty.
-    pub what: Vec<What>,
+    pub what: Vec<ParsedEvent>,
     /// The body as JSON.
     pub json: Vec<u8>,
 }
@@ -43,18 +43,19 @@ pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Re
         None => digest(&event_name, body),
     };
     let id = match &signed_id {
-        Some(id) => detect::usable(id),
+        Some(id) => detect::valid_delivery_id(id),
         None => detect::delivery_id(forge, headers, &digest),
     };
-    let json = json::repaired(body::json(headers.get("content-type").unwrap_or_default(), body)?);
+    let json =
+        json::repair_surrogates(body::extract_json(headers.get("content-type").unwrap_or_default(), body)?);
     let read = match forge {
-        Forge::GitHub => github::read(&event_name, &json),
-        Forge::Gitea | Forge::Forgejo => gitea::read(&event_name, &json),
-        Forge::Gogs => gogs::read(&event_name, &json),
-        Forge::GitLab => gitlab::read(&json),
-        Forge::Bitbucket => bitbucket::read(&event_name, &json),
-        Forge::BitbucketDataCenter => stash::read(&event_name, &json),
-        Forge::Generic => generic::read(&json),
+        Forge::GitHub => github::parse_webhook(&event_name, &json),
+        Forge::Gitea | Forge::Forgejo => gitea::parse_webhook(&event_name, &json),
+        Forge::Gogs => gogs::parse_webhook(&event_name, &json),
+        Forge::GitLab => gitlab::parse_webhook(&json),
+        Forge::Bitbucket => bitbucket::parse_webhook(&event_name, &json),
+        Forge::BitbucketDataCenter => bitbucket_server::parse_webhook(&event_name, &json),
+        Forge::Generic => generic::parse_webhook(&json),
     }?;
     Ok(Received {
         forge,
@@ -63,7 +64,7 @@ pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Re
         event_name,
         repository: read.repository,
         sender: read.sender,
-        what: read.what,
+        what: read.events,
         json: json.into_owned(),
     })
 }

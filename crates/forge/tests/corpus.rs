@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use forge::{Commit, Event, Forge, PullRequest, Push, Received, RefChange, Rejected, What};
+use forge::{Commit, Event, Forge, ParsedEvent, PullRequest, Push, Received, RefChange, Rejected};
 use serde_json::Value;
 
 use crate::support::payloads::places;
@@ -91,11 +91,11 @@ fn every_github_payload_is_normalised_or_answered() -> Result {
             let received =
                 send(Forge::GitHub, &event, &body).map_err(|e| format!("{}: {e}", file.display()))?;
             match &received.what[..] {
-                [What::Event(told)] => {
+                [ParsedEvent::Event(told)] => {
                     events += 1;
                     github_facts(&serde_json::from_slice(&body)?, &received, told);
                 }
-                [What::NoRun(reason)] => {
+                [ParsedEvent::NoRun(reason)] => {
                     no_runs += 1;
                     assert!(!reason.is_empty());
                     assert!(
@@ -186,8 +186,8 @@ fn every_payload_of_every_forge_is_normalised_or_answered() -> Result {
         assert!(!received.repository.name.is_empty() || name.starts_with("github/"), "{name}");
         for what in &received.what {
             match what {
-                What::Event(_) => *events += 1,
-                What::NoRun(reason) => {
+                ParsedEvent::Event(_) => *events += 1,
+                ParsedEvent::NoRun(reason) => {
                     assert!(!reason.is_empty(), "{name}");
                     *no_runs += 1;
                 }
@@ -205,7 +205,7 @@ fn pushes_tags_and_pull_requests_agree_with_the_golden_files() -> Result {
     let corpora = corpora();
     let mut agreed: BTreeMap<String, u32> = BTreeMap::new();
     for (name, received, golden) in payloads(&corpora)? {
-        let (Some(golden), [What::Event(event)]) = (golden, &received.what[..]) else { continue };
+        let (Some(golden), [ParsedEvent::Event(event)]) = (golden, &received.what[..]) else { continue };
         repository(&name, &received, &golden["Repo"]);
         let sender = text(&golden["Sender"]["Login"]);
         assert!(received.sender.login == sender || sender.is_empty(), "{name}: {:?}", received.sender);
@@ -244,7 +244,7 @@ fn no_other_field_of_a_genuine_payload_is_needed() -> Result {
             let body: Value = serde_json::from_slice(&fs::read(&file)?)?;
             let event = event_name(forge, &stem, &body);
             // Only the repository is read from other events.
-            if let [What::NoRun(_)] = &send(forge, &event, body.to_string().as_bytes())?.what[..] {
+            if let [ParsedEvent::NoRun(_)] = &send(forge, &event, body.to_string().as_bytes())?.what[..] {
                 continue;
             }
             let mut all = Vec::new();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use forge::Forge;
-use forge::status::{Next, Request, State, Status, Unsendable, next, request};
+use forge::status::{Next, Request, RequestError, State, Status, next, request};
 use serde_json::{Value, json};
 
 const SHA: &str = "0123456789abcdef0123456789abcdef01234567";
@@ -43,7 +43,7 @@ fn states(forge: Forge) -> Vec<String> {
 }
 
 #[test]
-fn github() -> Result<(), Unsendable> {
+fn github() -> Result<(), RequestError> {
     let sent = request(&status(Forge::GitHub))?;
     assert_eq!(
         (sent.method, &*sent.url),
@@ -62,7 +62,7 @@ fn github() -> Result<(), Unsendable> {
 }
 
 #[test]
-fn gitea_and_forgejo() -> Result<(), Unsendable> {
+fn gitea_and_forgejo() -> Result<(), RequestError> {
     for forge in [Forge::Gitea, Forge::Forgejo] {
         let sent = request(&status(forge))?;
         assert_eq!(sent.url, format!("https://forge.example/api/repos/o/r/statuses/{SHA}"));
@@ -74,7 +74,7 @@ fn gitea_and_forgejo() -> Result<(), Unsendable> {
 }
 
 #[test]
-fn gitlab() -> Result<(), Unsendable> {
+fn gitlab() -> Result<(), RequestError> {
     let sent = request(&Status { repository: "group/sub group/project", ..status(Forge::GitLab) })?;
     assert_eq!(
         sent.url,
@@ -93,7 +93,7 @@ fn gitlab() -> Result<(), Unsendable> {
 }
 
 #[test]
-fn bitbucket_cloud() -> Result<(), Unsendable> {
+fn bitbucket_cloud() -> Result<(), RequestError> {
     let sent = request(&status(Forge::Bitbucket))?;
     assert_eq!(sent.url, format!("https://forge.example/api/repositories/o/r/commit/{SHA}/statuses/build"));
     let expected = json!({ "key": "troupe/build", "name": "troupe/build", "state": "SUCCESSFUL", "description": "3 jobs",
@@ -118,7 +118,7 @@ fn bitbucket_cloud() -> Result<(), Unsendable> {
 }
 
 #[test]
-fn bitbucket_data_center() -> Result<(), Unsendable> {
+fn bitbucket_data_center() -> Result<(), RequestError> {
     let sent = request(&Status { repository: "~ada/r", ..status(Forge::BitbucketDataCenter) })?;
     assert_eq!(sent.url, format!("https://forge.example/api/projects/~ada/repos/r/commits/{SHA}/builds"));
     assert_eq!(body(&sent), body(&request(&status(Forge::Bitbucket))?));
@@ -128,19 +128,19 @@ fn bitbucket_data_center() -> Result<(), Unsendable> {
     );
     let long = format!("https://ci.example/{}", "x".repeat(450));
     let refused = request(&Status { target_url: &long, ..status(Forge::BitbucketDataCenter) });
-    assert!(matches!(refused, Err(Unsendable::Field { field: "target_url", .. })), "{refused:?}");
+    assert!(matches!(refused, Err(RequestError::Field { field: "target_url", .. })), "{refused:?}");
     Ok(())
 }
 
 #[test]
 fn forge_without_statuses_is_sent_none() {
     for forge in [Forge::Gogs, Forge::Generic] {
-        assert_eq!(request(&status(forge)), Err(Unsendable::NoStatuses { forge }));
+        assert_eq!(request(&status(forge)), Err(RequestError::NoStatuses { forge }));
     }
 }
 
 #[test]
-fn descriptions_are_cut_to_each_forges_limit() -> Result<(), Unsendable> {
+fn descriptions_are_cut_to_each_forges_limit() -> Result<(), RequestError> {
     let long = "\u{e9}".repeat(1000);
     for (forge, limit) in [
         (Forge::GitHub, 140),
@@ -179,7 +179,7 @@ fn status_with_an_unsafe_field_is_not_sent() {
         (Status { context: " ", ..good }, "context"),
     ] {
         let refused = request(&bad).expect_err("it is bad");
-        assert!(matches!(refused, Unsendable::Field { field, .. } if field == named), "{named}: {refused}");
+        assert!(matches!(refused, RequestError::Field { field, .. } if field == named), "{named}: {refused}");
     }
     // Characters that could end a path or start a query must be encoded.
     let odd = request(&Status { repository: "o/r?x=#y%2F", ..good }).expect("sendable");

@@ -1,6 +1,6 @@
 //! Tests the peculiarities of each forge, and pushes with several refs.
 
-use forge::{Action, Event, Forge, Rejected, What, receive};
+use forge::{Action, Event, Forge, ParsedEvent, Rejected, receive};
 use serde_json::{Value, json};
 
 use crate::support::payloads::{OTHER, ZERO, hub, only_push, only_request, pull_request, push, sent};
@@ -51,7 +51,7 @@ fn gogs_tells_of_a_tag_by_its_creation_alone() -> Result<(), Rejected> {
     let branch = hub(json!({ "ref": "x", "ref_type": "branch" }));
     for (forge, body) in [(Forge::Gogs, &branch), (Forge::Gitea, &tag(SHA)), (Forge::GitHub, &tag(SHA))] {
         let received = sent(forge, "create", body)?;
-        assert!(matches!(&received.what[..], [What::Event(Event::Created(_))]), "{received:?}");
+        assert!(matches!(&received.what[..], [ParsedEvent::Event(Event::Created(_))]), "{received:?}");
         assert_eq!(received.deliveries().all[0].event.kind, domain::EventKind::Create);
     }
     Ok(())
@@ -75,7 +75,7 @@ fn deletions_are_told_in_every_way_in_which_forges_tell_them() -> Result<(), Rej
         (Forge::BitbucketDataCenter, "repo:refs_changed", &stash),
     ] {
         let received = sent(forge, event, body)?;
-        let [What::Event(Event::Deleted(change))] = &received.what[..] else { panic!("{received:?}") };
+        let [ParsedEvent::Event(Event::Deleted(change))] = &received.what[..] else { panic!("{received:?}") };
         assert_eq!(change.git_ref, "refs/tags/v1", "{forge:?}");
         assert!(change.commit == SHA || event == "delete", "{forge:?}: {change:?}");
         let told = received.deliveries();
@@ -105,7 +105,7 @@ fn gitlabs_updates_are_told_apart() -> Result<(), Rejected> {
         ("update", "", json!({ "title": changed(json!("x")) }), Action::Edited),
         ("update", "", labels(json!([]), json!([{}])), Action::Labeled),
         ("update", "", labels(json!([{}]), json!([])), Action::Unlabeled),
-        ("update", "", json!({}), Action::Unlisted("update".to_owned())),
+        ("update", "", json!({}), Action::Other("update".to_owned())),
         ("reopen", "", json!({}), Action::Reopened),
         ("close", "", json!({}), Action::Closed),
         ("merge", "", json!({}), Action::Closed),
@@ -191,7 +191,7 @@ fn many_reasons_are_shown_in_short() -> Result<(), Rejected> {
     let endless = json!({ "changes": (0..5000).map(change).collect::<Vec<_>>() });
     let received = sent(Forge::BitbucketDataCenter, "repo:refs_changed", &endless)?;
     let last = received.what.last();
-    assert!(matches!(last, Some(What::NoRun(why)) if why.contains("4096")), "{last:?}");
+    assert!(matches!(last, Some(ParsedEvent::NoRun(why)) if why.contains("4096")), "{last:?}");
     Ok(())
 }
 

@@ -11,9 +11,9 @@ use reqwest::{Client, Response, Url};
 
 /// Resolves names with the same checks as for every other server that this node calls.
 #[derive(Debug)]
-struct Checked;
+struct EgressResolver;
 
-impl Resolve for Checked {
+impl Resolve for EgressResolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
             // reqwest adds the port.
@@ -23,19 +23,19 @@ impl Resolve for Checked {
     }
 }
 
-/// `patience` is the time limit for each request. Call [`check_literal`] before each one.
+/// `timeout` is the time limit for each request. Call [`check_literal`] before each one.
 ///
 /// # Errors
 /// The certificates of this machine cannot be read.
-pub fn client(patience: Duration) -> Result<Client, reqwest::Error> {
+pub fn client(timeout: Duration) -> Result<Client, reqwest::Error> {
     // An error means that a provider is already installed.
     drop(rustls::crypto::ring::default_provider().install_default());
     Client::builder()
-        .timeout(patience)
-        .connect_timeout(patience / 2)
+        .timeout(timeout)
+        .connect_timeout(timeout / 2)
         .redirect(Policy::none())
         .no_proxy()
-        .dns_resolver(Arc::new(Checked))
+        .dns_resolver(Arc::new(EgressResolver))
         .build()
 }
 
@@ -49,12 +49,12 @@ pub async fn check_literal(url: &str) -> Result<(), Refused> {
 }
 
 /// The start of the body. What arrived before an error is good enough.
-pub async fn beginning(mut answer: Response, most: usize) -> Vec<u8> {
+pub async fn beginning(mut answer: Response, max_bytes: usize) -> Vec<u8> {
     let mut body = Vec::new();
     while let Ok(Some(chunk)) = answer.chunk().await {
-        let room = most - body.len();
+        let room = max_bytes - body.len();
         body.extend_from_slice(&chunk[..chunk.len().min(room)]);
-        if body.len() == most {
+        if body.len() == max_bytes {
             break;
         }
     }

@@ -34,19 +34,19 @@ fn invalid(field: &'static str, why: impl Into<String>) -> Error {
 pub struct Failure {
     /// One line, without secrets.
     pub why: String,
-    /// The least time until the next try. None if another try is useless.
+    /// The minimum delay before a retry. None if the failure is permanent.
     pub retry_after: Option<Duration>,
 }
 
 impl Failure {
-    /// A failure that may pass.
+    /// A failure that is worth a retry.
     pub fn temporary(why: impl std::fmt::Display) -> Self {
         let why = common::text::one_line(&why.to_string()).chars().take(500).collect();
         Self { why, retry_after: Some(Duration::ZERO) }
     }
 }
 
-/// The mail addresses that already have a message, so that another try leaves them out.
+/// The mail addresses that already have a message, so that a retry skips them.
 pub type Reached = BTreeSet<String>;
 
 /// What a node needs to tell other servers about runs.
@@ -84,7 +84,7 @@ impl Settings {
     /// Checks the URL and secret of a webhook, and seals them for the rule with this name.
     pub fn webhook_target(&self, rule: &str, url: &str, secret: &str) -> Result<Target, Error> {
         let (url, secret) = (webhook::parse_url(url)?, secret.trim());
-        webhook::key_of(secret)?;
+        webhook::parse_signing_key(secret)?;
         let seal = |purpose, text| self.vault.seal(RULES, purpose, text).map(|bytes| Sealed(bytes.into()));
         Ok(Target::Webhook {
             server: url.origin().ascii_serialization(),
@@ -95,7 +95,7 @@ impl Settings {
 
     /// Checks mail addresses, with or without names, and keeps each bare address once.
     pub fn mail_target(&self, addresses: &[String]) -> Result<Target, Error> {
-        let bare = addresses.iter().map(|text| Ok(mail::mailbox("mail", text)?.email.to_string()));
+        let bare = addresses.iter().map(|text| Ok(mail::parse_mailbox("mail", text)?.email.to_string()));
         let to = bare.collect::<Result<BTreeSet<_>, Error>>()?.into_iter().collect();
         self.mailer.as_ref().map(|_| Target::Mail { to }).ok_or_else(|| invalid("mail", NO_MAILER))
     }
@@ -107,7 +107,7 @@ impl Settings {
         target: &Target,
         reached: &mut Reached,
     ) -> Result<(), Failure> {
-        self.deliver(&Message::of_run(id, notification, &self.base_url), target, reached).await
+        self.deliver(&Message::for_run(id, notification, &self.base_url), target, reached).await
     }
 
     /// Tries once to send a test message.

@@ -47,7 +47,7 @@ pub struct Mailer {
     from: Mailbox,
 }
 
-pub(crate) fn mailbox(field: &'static str, text: &str) -> Result<Mailbox, Error> {
+pub(crate) fn parse_mailbox(field: &'static str, text: &str) -> Result<Mailbox, Error> {
     let text = text.trim();
     if text.len() > MAX_MAILBOX_BYTES {
         return Err(invalid(
@@ -85,7 +85,7 @@ impl Mailer {
             security,
             user: settings.user.clone(),
             password_file: settings.password_file.clone(),
-            from: mailbox("mail.from", &settings.from)?,
+            from: parse_mailbox("mail.from", &settings.from)?,
         };
         if mailer.credentials()?.is_some() && security == Security::None && !mailer.is_local() {
             return Err(invalid("mail.url", "tls=none would send the password over the network unencrypted"));
@@ -130,13 +130,13 @@ impl Mailer {
         })
     }
 
-    /// Sends one mail to each address, so that a wrong one does not keep it from the others.
+    /// Sends one mail to each address, so that an invalid address does not block the others.
     pub(crate) async fn send(
         &self,
         message: &Message,
         to: &[String],
         reached: &mut Reached,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), Failure> {
         let mailer = self.clone();
         let transport = tokio::task::spawn_blocking(move || mailer.transport());
@@ -149,10 +149,11 @@ impl Mailer {
             if reached.contains(address) {
                 continue;
             }
-            let sent = tokio::time::timeout(patience, transport.send(self.mail(message, address)?)).await;
+            let sent =
+                tokio::time::timeout(timeout, transport.send(self.build_mail(message, address)?)).await;
             match sent.map_err(|_| failed("the server did not answer in time".to_owned()))? {
                 Ok(_) => drop(reached.insert(address.clone())),
-                Err(error) if may_concern_one(&error, address) => {
+                Err(error) if is_recipient_error(&error, address) => {
                     are_permanent &= !error.is_transient();
                     refusals.push(format!("{address}: {error}"));
                 }
@@ -167,13 +168,13 @@ impl Mailer {
         Err(Failure { retry_after, ..failed(refusals.join("; ")) })
     }
 
-    fn mail(&self, message: &Message, to: &str) -> Result<lettre::Message, Failure> {
+    fn build_mail(&self, message: &Message, to: &str) -> Result<lettre::Message, Failure> {
         // Keeps out-of-office replies away.
         let automatic =
             HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
         lettre::Message::builder()
             .from(self.from.clone())
-            .to(mailbox("mail", to).map_err(Failure::temporary)?)
+            .to(parse_mailbox("mail", to).map_err(Failure::temporary)?)
             .subject(&message.subject)
             .date(message.at.into())
             .message_id(Some(format!("<{}@{}>", message.id, self.from.email.domain())))
@@ -189,7 +190,7 @@ impl Mailer {
 }
 
 /// Whether other addresses may succeed after this error. They cannot if the connection or the login failed.
-fn may_concern_one(error: &lettre::transport::smtp::Error, address: &str) -> bool {
+fn is_recipient_error(error: &lettre::transport::smtp::Error, address: &str) -> bool {
     match error.status() {
         Some(code) => matches!(code.category, Category::MailSystem | Category::Syntax),
         None => error.is_client() && !address.is_ascii(),

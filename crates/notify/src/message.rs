@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 pub(crate) struct Message {
-    /// The same for each try, on each node.
+    /// Stable across retries and nodes.
     pub(crate) id: String,
     pub(crate) rule: String,
     pub(crate) at: DateTime<Utc>,
@@ -19,7 +19,7 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    pub(crate) fn of_run(id: &NotificationId, run: &Notification, base_url: &str) -> Self {
+    pub(crate) fn for_run(id: &NotificationId, run: &Notification, base_url: &str) -> Self {
         let (kind, verb) = match run.outcome {
             Outcome::Succeeded => ("run.recovered", "recovered"),
             Outcome::TimedOut => ("run.failed", "timed out"),
@@ -98,13 +98,13 @@ impl Message {
     /// The body of a webhook.
     pub(crate) fn payload(&self) -> String {
         let (timestamp, text) =
-            (self.at.to_rfc3339_opts(SecondsFormat::Millis, true), for_chat(&self.text()));
+            (self.at.to_rfc3339_opts(SecondsFormat::Millis, true), escape_for_chat(&self.text()));
         json!({ "type": self.kind, "timestamp": timestamp, "text": text, "data": self.data }).to_string()
     }
 }
 
 /// Keeps a commit's title from mentioning everybody in a chat, or from disguising a link. U+200B is invisible.
-fn for_chat(text: &str) -> String {
+fn escape_for_chat(text: &str) -> String {
     let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     escaped.replace('@', "@\u{200b}").replace("](", "]\u{200b}(")
 }

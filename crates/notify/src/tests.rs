@@ -54,7 +54,7 @@ async fn send(settings: &Settings, target: &Target, reached: &mut Reached) -> Re
 /// The vector that the libraries of Standard Webhooks test with.
 #[test]
 fn signature_matches_the_published_vector() -> Result {
-    let key = webhook::key_of("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")?;
+    let key = webhook::parse_signing_key("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")?;
     let found =
         webhook::signature(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", r#"{"test": 2432232314}"#);
     assert_eq!(found, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
@@ -67,11 +67,11 @@ async fn webhook_is_signed_and_the_same_for_each_try() -> Result {
         (WebhookServer::start(&[404, 307, 429, 410].map(Some))?, settings(None)?, new_secret());
     let target = settings.webhook_target("a.b", &format!(" {}\n", server.url()), &format!("{secret}\r\n"))?;
     assert!(!format!("{target:?}").contains("t0ken"));
-    for (said, wait) in
+    for (body_text, wait) in
         [("404: about /hooks/***", Some(0)), ("not followed", Some(0)), ("429", Some(3000)), ("410", None)]
     {
-        let failure = send(&settings, &target, &mut Reached::new()).await?.ok_or(said)?;
-        assert!(failure.why.contains(said), "{failure}");
+        let failure = send(&settings, &target, &mut Reached::new()).await?.ok_or(body_text)?;
+        assert!(failure.why.contains(body_text), "{failure}");
         assert_eq!(failure.retry_after, wait.map(Duration::from_secs));
     }
     assert_eq!(send(&settings, &target, &mut Reached::new()).await?, None);
@@ -80,7 +80,7 @@ async fn webhook_is_signed_and_the_same_for_each_try() -> Result {
         assert_eq!((&one.id, &one.body, one.id.contains('.')), (&all[0].id, &all[0].body, false));
         assert_eq!(
             one.signature,
-            webhook::signature(webhook::key_of(&secret)?, &one.id, &one.timestamp, &one.body)
+            webhook::signature(webhook::parse_signing_key(&secret)?, &one.id, &one.timestamp, &one.body)
         );
     }
     let body: Value = serde_json::from_str(&all[0].body)?;

@@ -14,9 +14,9 @@ use crate::{Error, Failure, http, invalid};
 const SECRET_PREFIX: &str = "whsec_";
 const MAX_URL_BYTES: usize = 2048;
 /// Enough for the receiver's error message.
-const MAX_ANSWER_BYTES: usize = 16 * 1024;
+const MAX_RESPONSE_BYTES: usize = 16 * 1024;
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
-/// Parts of a URL from this length on may be tokens.
+/// URL segments of at least this length may be tokens, and are redacted.
 const MIN_TOKEN_BYTES: usize = 8;
 
 /// A random secret for signing webhooks.
@@ -25,7 +25,7 @@ pub fn new_secret() -> String {
     format!("{SECRET_PREFIX}{}", STANDARD.encode(rand::random::<[u8; 32]>()))
 }
 
-pub(crate) fn key_of(secret: &str) -> Result<Hmac<Sha256>, Error> {
+pub(crate) fn parse_signing_key(secret: &str) -> Result<Hmac<Sha256>, Error> {
     let encoded = secret.strip_prefix(SECRET_PREFIX).unwrap_or(secret).trim_end_matches('=');
     let bytes = STANDARD_NO_PAD.decode(encoded).ok().filter(|bytes| (24..=64).contains(&bytes.len()));
     let why = "expected whsec_ and 24 to 64 bytes in base64; leave it out to get a random one";
@@ -49,15 +49,15 @@ pub(crate) async fn send(
     message: &Message,
     url: &str,
     secret: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), Failure> {
-    let key = key_of(secret).map_err(Failure::temporary)?;
+    let key = parse_signing_key(secret).map_err(Failure::temporary)?;
     http::check_literal(url).await.map_err(Failure::temporary)?;
     let unsent = |error: reqwest::Error| {
         Failure::temporary(format!("failed to post the webhook: {}", http::innermost(&error.without_url())))
     };
     // This reads the machine's certificates.
-    let client = tokio::task::spawn_blocking(move || http::client(patience));
+    let client = tokio::task::spawn_blocking(move || http::client(timeout));
     let client = client.await.map_err(Failure::temporary)?.map_err(unsent)?;
     let (body, timestamp) = (message.payload(), chrono::Utc::now().timestamp().to_string());
     let request = client
@@ -68,10 +68,10 @@ pub(crate) async fn send(
         .header("webhook-timestamp", &timestamp)
         .header("webhook-signature", signature(key, &message.id, &timestamp, &body));
     let answer = request.body(body).send().await.map_err(unsent)?;
-    if answer.status().is_success() { Ok(()) } else { Err(refusal(answer, url, secret).await) }
+    if answer.status().is_success() { Ok(()) } else { Err(failure_from_response(answer, url, secret).await) }
 }
 
-async fn refusal(answer: Response, url: &str, secret: &str) -> Failure {
+async fn failure_from_response(answer: Response, url: &str, secret: &str) -> Failure {
     let status = answer.status();
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let asked = answer
@@ -79,15 +79,15 @@ async fn refusal(answer: Response, url: &str, secret: &str) -> Failure {
         .get("retry-after")
         .and_then(|value| common::retry_after::parse(value.to_str().ok()?, now));
     let retry_after = (status != StatusCode::GONE).then(|| asked.unwrap_or_default().min(MAX_RETRY_AFTER));
-    let mut said = match status.is_redirection() {
+    let mut body_text = match status.is_redirection() {
         true => "redirects are not followed; put the final URL into the rule".to_owned(),
-        false => String::from_utf8_lossy(&http::beginning(answer, MAX_ANSWER_BYTES).await).into_owned(),
+        false => String::from_utf8_lossy(&http::beginning(answer, MAX_RESPONSE_BYTES).await).into_owned(),
     };
     // Error pages often repeat the path.
     let parts = url.split(['/', '?', '&', '=', ':', '@']).filter(|part| part.len() >= MIN_TOKEN_BYTES);
     for hidden in parts.chain([secret.trim_start_matches(SECRET_PREFIX)]) {
-        said = said.replace(hidden, "***");
+        body_text = body_text.replace(hidden, "***");
     }
-    let why = format!("the receiver answered {}: {said}", status.as_u16());
+    let why = format!("the receiver answered {}: {body_text}", status.as_u16());
     Failure { retry_after, ..Failure::temporary(why.trim_end_matches([':', ' '])) }
 }

@@ -26,7 +26,7 @@ const KEY_BYTES: usize = 32;
 const VERSION: u8 = 1;
 const ID_BYTES: usize = 4;
 const NONCE_BYTES: usize = 12;
-const HEAD_BYTES: usize = 1 + ID_BYTES + NONCE_BYTES;
+const HEADER_BYTES: usize = 1 + ID_BYTES + NONCE_BYTES;
 
 /// What a secret is used for. It cannot be opened for any other purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,9 +98,9 @@ pub struct Vault {
 type Keys = Arc<[Key]>;
 
 /// Notifies when the keys of a vault are replaced.
-pub struct Changes(watch::Receiver<Keys>);
+pub struct KeyWatcher(watch::Receiver<Keys>);
 
-impl Changes {
+impl KeyWatcher {
     /// Waits for the next change. Waits for ever if the vault is gone.
     pub async fn changed(&mut self) {
         if self.0.changed().await.is_err() {
@@ -128,13 +128,13 @@ impl Vault {
     /// # Errors
     /// [`BadKeyFile`].
     pub fn read(path: &Path) -> Result<Self, BadKeyFile> {
-        Ok(Self { keys: Arc::new(watch::Sender::new(read(path)?)) })
+        Ok(Self { keys: Arc::new(watch::Sender::new(read_key_file(path)?)) })
     }
 
     /// Notifies when the keys are replaced.
     #[must_use]
-    pub fn changes(&self) -> Changes {
-        Changes(self.keys.subscribe())
+    pub fn changes(&self) -> KeyWatcher {
+        KeyWatcher(self.keys.subscribe())
     }
 
     fn keys(&self) -> Keys {
@@ -144,7 +144,7 @@ impl Vault {
     /// The ids of the keys. The first key is the one that seals.
     #[must_use]
     pub fn ids(&self) -> Arc<[KeyId]> {
-        ids(&self.keys())
+        key_ids(&self.keys())
     }
 
     /// Seals a text for one purpose of one repository. The repository is identified by its name, which is
@@ -158,7 +158,7 @@ impl Vault {
         let key = keys.first().ok_or(NoKey)?;
         let nonce: [u8; NONCE_BYTES] = rand::random();
         let mut bytes = text.as_bytes().to_vec();
-        let bound = Aad::from(bound_to(repo, purpose));
+        let bound = Aad::from(associated_data(repo, purpose));
         // This fails only for a text of more than 64 GiB.
         let tag = key
             .key
@@ -173,13 +173,13 @@ impl Vault {
     /// [`Unopened`].
     pub fn open(&self, repo: &str, purpose: Purpose<'_>, sealed: &[u8]) -> Result<String, Unopened> {
         let id = sealed_with(sealed).ok_or(Unopened::Damaged)?;
-        let (head, rest) = sealed.split_at_checked(HEAD_BYTES).ok_or(Unopened::Damaged)?;
-        let nonce = &head[HEAD_BYTES - NONCE_BYTES..];
+        let (head, rest) = sealed.split_at_checked(HEADER_BYTES).ok_or(Unopened::Damaged)?;
+        let nonce = &head[HEADER_BYTES - NONCE_BYTES..];
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| Unopened::Damaged)?;
         let keys = self.keys();
         let key = keys.iter().find(|key| key.id == id).ok_or(Unopened::UnknownKey)?;
         let mut bytes = rest.to_vec();
-        let bound = Aad::from(bound_to(repo, purpose));
+        let bound = Aad::from(associated_data(repo, purpose));
         let opened = key.key.open_in_place(nonce, bound, &mut bytes).map_err(|_| Unopened::Damaged)?;
         String::from_utf8(opened.to_vec()).map_err(|_| Unopened::Damaged)
     }
@@ -192,18 +192,18 @@ pub fn sealed_with(sealed: &[u8]) -> Option<KeyId> {
     rest.first_chunk().filter(|_| *version == VERSION).copied().map(KeyId)
 }
 
-fn ids(keys: &[Key]) -> Arc<[KeyId]> {
+fn key_ids(keys: &[Key]) -> Arc<[KeyId]> {
     keys.iter().map(|key| key.id).collect()
 }
 
-fn read(path: &Path) -> Result<Keys, BadKeyFile> {
+fn read_key_file(path: &Path) -> Result<Keys, BadKeyFile> {
     let text = std::fs::read_to_string(path)
         .map_err(|source| BadKeyFile::Unreadable { path: path.to_owned(), source })?;
     let lines = text.lines().map(str::trim).enumerate();
     let keys: Keys = lines
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
         .map(|(at, line)| {
-            key_of(line).ok_or_else(|| BadKeyFile::NotAKey { path: path.to_owned(), line: at + 1 })
+            parse_key(line).ok_or_else(|| BadKeyFile::NotAKey { path: path.to_owned(), line: at + 1 })
         })
         .collect::<Result<_, _>>()?;
     if !(1..=MAX_KEYS).contains(&keys.len()) {
@@ -212,7 +212,7 @@ fn read(path: &Path) -> Result<Keys, BadKeyFile> {
     Ok(keys)
 }
 
-fn key_of(text: &str) -> Option<Key> {
+fn parse_key(text: &str) -> Option<Key> {
     let bytes = hex::decode(text).or_else(|_| STANDARD.decode(text)).ok()?;
     let bytes: [u8; KEY_BYTES] = bytes.try_into().ok()?;
     let digest = Sha256::new().chain_update(b"troupe key id\0").chain_update(bytes).finalize();
@@ -222,7 +222,7 @@ fn key_of(text: &str) -> Option<Key> {
 
 /// Associated data: it is not encrypted, but must be the same when the secret is opened. Names contain no
 /// NUL, so no two purposes give the same data.
-fn bound_to(repo: &str, purpose: Purpose<'_>) -> Vec<u8> {
+fn associated_data(repo: &str, purpose: Purpose<'_>) -> Vec<u8> {
     let (kind, name) = match purpose {
         Purpose::Webhooks => ("webhooks", String::new()),
         Purpose::Fetching => ("fetching", String::new()),

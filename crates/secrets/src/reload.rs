@@ -10,26 +10,26 @@ use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::{Keys, Vault, ids, read};
+use super::{Keys, Vault, key_ids, read_key_file};
 
 /// The ids of the keys in a file, or why the file cannot be used.
-type Found = Result<Arc<[KeyId]>, String>;
+type KeyFileState = Result<Arc<[KeyId]>, String>;
 
 /// Results of earlier reads of a file.
-struct Looks {
-    /// The last content that was used or refused.
-    tried: Found,
-    seen: Found,
+struct ReloadHistory {
+    /// The last content that was applied or rejected.
+    last_applied: KeyFileState,
+    last_read: KeyFileState,
 }
 
 impl Vault {
     /// Reads the file at the interval `every` until `stop`. New content is used when two reads in a row
-    /// return the same, because it may take more than one moment to write the file. A notification of `now`
+    /// return the same, because the file may be only partly written. A notification of `now`
     /// uses it at once. An invalid file is reported in the log, and the old keys stay in use.
     pub async fn watch(&self, path: &Path, every: Duration, now: &Notify, stop: &CancellationToken) {
         let mut tick = tokio::time::interval(every);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut looks = Looks { tried: Ok(self.ids()), seen: Ok(self.ids()) };
+        let mut looks = ReloadHistory { last_applied: Ok(self.ids()), last_read: Ok(self.ids()) };
         loop {
             let at_once = tokio::select! {
                 () = stop.cancelled() => return,
@@ -37,25 +37,26 @@ impl Vault {
                 _ = tick.tick() => false,
             };
             let path = path.to_owned();
-            let read = tokio::task::spawn_blocking(move || read(&path).map_err(|error| error.to_string()));
+            let read =
+                tokio::task::spawn_blocking(move || read_key_file(&path).map_err(|error| error.to_string()));
             // An error means that the runtime is shutting down.
             if let Ok(read) = read.await {
-                self.look(read, at_once, &mut looks);
+                self.reload_if_stable(read, at_once, &mut looks);
             }
         }
     }
 
-    fn look(&self, read: Result<Keys, String>, at_once: bool, looks: &mut Looks) {
-        let found = read.as_ref().map(|keys| ids(keys)).map_err(Clone::clone);
-        let settled = found == looks.seen;
-        looks.seen.clone_from(&found);
-        if !at_once && (!settled || found == looks.tried) {
+    fn reload_if_stable(&self, read: Result<Keys, String>, at_once: bool, looks: &mut ReloadHistory) {
+        let found = read.as_ref().map(|keys| key_ids(keys)).map_err(Clone::clone);
+        let settled = found == looks.last_read;
+        looks.last_read.clone_from(&found);
+        if !at_once && (!settled || found == looks.last_applied) {
             return;
         }
-        looks.tried = found;
+        looks.last_applied = found;
         match read {
             Ok(keys) => {
-                tracing::info!(keys = ?ids(&keys), "reloaded the keys for secrets");
+                tracing::info!(keys = ?key_ids(&keys), "reloaded the keys for secrets");
                 self.keys.send_replace(keys);
             }
             Err(error) => {
@@ -81,10 +82,14 @@ mod tests {
         fs::write(file.path(), &a)?;
         let vault = Vault::read(file.path())?;
         let (clone, old) = (vault.clone(), vault.seal("r", Purpose::Webhooks, "x")?);
-        let mut looks = Looks { tried: Ok(vault.ids()), seen: Ok(vault.ids()) };
+        let mut looks = ReloadHistory { last_applied: Ok(vault.ids()), last_read: Ok(vault.ids()) };
         let mut look = |text: &str, at_once| -> Result<usize> {
             fs::write(file.path(), text)?;
-            vault.look(read(file.path()).map_err(|error| error.to_string()), at_once, &mut looks);
+            vault.reload_if_stable(
+                read_key_file(file.path()).map_err(|error| error.to_string()),
+                at_once,
+                &mut looks,
+            );
             Ok(clone.ids().len())
         };
         let both = format!("{b}\n{a}");

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use domain::{Event, EventKind, JobSpec, Outcome, RunId, Undecided};
 use workflow::contexts::Facts;
-use workflow::events::{Happened, starts};
+use workflow::events::{TriggerEvent, starts};
 use workflow::expression::{Expression, Function, NoEnvironment, Object, Options, Scope, Value, evaluate};
 use workflow::graph::{self, Before};
 use workflow::model::{Files, Permissions, check_calls};
@@ -334,11 +334,11 @@ impl World {
         self.later(&kept, &ids, bytes);
         drop(check_calls(&workflow, &Called(bytes), &Permissions::limited()));
         let changed = ["src/a.rs".to_owned()];
-        let happened = Happened {
+        let happened = TriggerEvent {
             event: "push",
             git_ref: "refs/heads/main",
             changed: Some(&changed),
-            ..Happened::default()
+            ..TriggerEvent::default()
         };
         workflow.on.iter().for_each(|trigger| drop(starts(trigger, &happened)));
         if found.is_empty() {

@@ -1,10 +1,10 @@
-//! Counts the memory of whatever a small file can multiply: by aliases, matrices, actions or expressions.
+//! Limits the memory that a small file can claim through aliases, matrices, actions or expressions.
 
 pub(crate) const MIB: usize = 1024 * 1024;
-/// About what a value or an entry of a map takes besides its text, in bytes.
-pub(crate) const ENTRY: usize = 128;
+/// Approximate memory use of a value or map entry, without its text.
+pub(crate) const ENTRY_OVERHEAD_BYTES: usize = 128;
 
-/// A number of bytes that may be used. Once it is exceeded, it stays so.
+/// A number of bytes that may be used. An exceeded budget never recovers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Budget {
     limit: usize,
@@ -14,7 +14,7 @@ pub(crate) struct Budget {
 /// Completes a sentence such as "the steps take".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("more than {} MiB", .limit / MIB)]
-pub(crate) struct Exceeded {
+pub(crate) struct BudgetExceeded {
     limit: usize,
 }
 
@@ -23,7 +23,7 @@ impl Budget {
         Self { limit: limit * MIB, used: 0 }
     }
 
-    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), Exceeded> {
+    pub(crate) fn take(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
         self.add(bytes);
         self.check()
     }
@@ -37,17 +37,17 @@ impl Budget {
         self.used
     }
 
-    pub(crate) fn check(&self) -> Result<(), Exceeded> {
-        if self.used > self.limit { Err(Exceeded { limit: self.limit }) } else { Ok(()) }
+    pub(crate) fn check(&self) -> Result<(), BudgetExceeded> {
+        if self.used > self.limit { Err(BudgetExceeded { limit: self.limit }) } else { Ok(()) }
     }
 }
 
-/// About the bytes that these texts take.
+/// Approximate memory use in bytes.
 pub(crate) fn size_of_texts<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
     texts.into_iter().map(|text| size_of::<String>() + text.len()).sum()
 }
 
-/// About the bytes that these names and values take.
+/// Approximate memory use in bytes.
 pub(crate) fn size_of_variables(variables: &[(String, String)]) -> usize {
-    variables.iter().map(|(name, value)| ENTRY + name.len() + value.len()).sum()
+    variables.iter().map(|(name, value)| ENTRY_OVERHEAD_BYTES + name.len() + value.len()).sum()
 }

@@ -1,4 +1,4 @@
-//! Tells which inputs the built-in actions have, and what they cannot do. The published action then runs in their
+//! Lists the inputs of the built-in actions, and detects unsupported uses. For those, the published action runs in their
 //! place.
 
 use std::collections::BTreeMap;
@@ -35,8 +35,8 @@ pub fn input_names(what: Native) -> (&'static str, &'static str) {
     }
 }
 
-/// Whether [`shortfall`] may find something once these inputs are evaluated.
-pub(crate) fn may_fall_short(what: Native, with: &Variables) -> bool {
+/// Whether [`unsupported_feature`] may find something once these inputs are evaluated.
+pub(crate) fn may_be_unsupported(what: Native, with: &Variables) -> bool {
     let given =
         |name: &str| with.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, text)| text);
     let is_computed = given("").is_some();
@@ -52,7 +52,7 @@ pub(crate) fn may_fall_short(what: Native, with: &Variables) -> bool {
 }
 
 /// What the built-in action lacks for these evaluated inputs. It completes "the built-in action cannot".
-pub(crate) fn shortfall(
+pub(crate) fn unsupported_feature(
     what: Native,
     with: &BTreeMap<String, String>,
     github: &Value,
@@ -109,9 +109,9 @@ mod tests {
         ] {
             let with: Variables =
                 with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-            let found = shortfall(what, &with.iter().cloned().collect(), &github);
+            let found = unsupported_feature(what, &with.iter().cloned().collect(), &github);
             assert_eq!(found.is_some(), falls_short, "{with:?}");
-            assert!(!falls_short || may_fall_short(what, &with), "{with:?}");
+            assert!(!falls_short || may_be_unsupported(what, &with), "{with:?}");
         }
     }
 }

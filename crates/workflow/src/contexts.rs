@@ -17,9 +17,9 @@ pub const CACHE_MODE: &str = "cache-mode";
 /// What is known about a run when its jobs are created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
-    /// Its name on its forge, as its clone URL has it.
+    /// The repository's name, taken from its clone URL.
     pub repository: String,
-    /// What else its forge may call it, by its registration.
+    /// Other names under which the repository is registered.
     pub other_names: Vec<String>,
     /// Empty without a repository.
     pub repository_id: String,
@@ -41,7 +41,7 @@ pub struct Facts {
     pub urls: Urls,
     /// Names and values.
     pub variables: Vec<(String, String)>,
-    /// All that the cluster's members have.
+    /// The labels of all nodes in the cluster.
     pub labels: BTreeSet<String>,
 }
 
@@ -69,20 +69,20 @@ impl Facts {
 /// available only as environment variables of each step.
 #[must_use]
 pub fn github(event: &domain::Event, facts: &Facts) -> Object {
-    github_with(event, payload(event), facts)
+    github_with_payload(event, payload(event), facts)
 }
 
 /// As [`github`], with the payload already parsed, because parsing takes time.
-pub(crate) fn github_with(event: &domain::Event, payload: Value, facts: &Facts) -> Object {
+pub(crate) fn github_with_payload(event: &domain::Event, payload: Value, facts: &Facts) -> Object {
     let (git_ref, commit) = event.built();
-    let (kind, ref_name) = named(git_ref);
-    // The webhook only chooses among the names that an administrator has given, and their case.
+    let (kind, ref_name) = ref_type_and_name(git_ref);
+    // Accept the webhook's spelling only if an administrator has registered that name.
     let is_known = |name: &String| {
         let mut known = facts.other_names.iter().chain([&facts.repository]);
         name.contains('/') && known.any(|known| known.eq_ignore_ascii_case(name))
     };
-    let told = Some(of(&payload, &["repository", "full_name"])).filter(is_known);
-    let repository = told.as_ref().unwrap_or(&facts.repository);
+    let claimed_name = Some(of(&payload, &["repository", "full_name"])).filter(is_known);
+    let repository = claimed_name.as_ref().unwrap_or(&facts.repository);
     let base = event.base_ref.strip_prefix("refs/heads/").unwrap_or(&event.base_ref);
     let head = of(&payload, &["pull_request", "head", "ref"]);
     // Runs for forks use the workflow of the base branch. Its commit is not stored.
@@ -131,7 +131,7 @@ pub(crate) fn github_with(event: &domain::Event, payload: Value, facts: &Facts) 
 }
 
 /// The type and name of a ref. For a pull request, GitHub uses the type `branch` and names such as `7/merge`.
-fn named(git_ref: &str) -> (&'static str, &str) {
+fn ref_type_and_name(git_ref: &str) -> (&'static str, &str) {
     if let Some(tag) = git_ref.strip_prefix("refs/tags/") {
         return ("tag", tag);
     }
@@ -141,7 +141,7 @@ fn named(git_ref: &str) -> (&'static str, &str) {
 }
 
 /// Limits the decompressed size in bytes. Larger than any payload that is stored.
-const MAX_PAYLOAD: u64 = 4 << 20;
+const MAX_PAYLOAD_BYTES: u64 = 4 << 20;
 
 /// The payload of an event as JSON. Empty if there is none.
 #[must_use]
@@ -150,7 +150,7 @@ pub fn payload_text(event: &domain::Event) -> Cow<'_, str> {
         return Cow::Borrowed(&event.payload);
     }
     let mut text = String::new();
-    let read = ZlibDecoder::new(&event.whole[..]).take(MAX_PAYLOAD).read_to_string(&mut text);
+    let read = ZlibDecoder::new(&event.whole[..]).take(MAX_PAYLOAD_BYTES).read_to_string(&mut text);
     // Treat a damaged payload as missing.
     if read.is_err() {
         text.clear();

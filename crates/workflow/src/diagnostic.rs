@@ -3,9 +3,9 @@
 use std::fmt;
 
 /// In characters.
-const MAX_MESSAGE: usize = 500;
+const MAX_MESSAGE_CHARS: usize = 500;
 /// In characters. An action pinned to a commit has about 90.
-const MAX_NAME: usize = 120;
+const MAX_NAME_CHARS: usize = 120;
 
 /// A place in a file. Both numbers start at 1, and columns count characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,47 +51,47 @@ impl At {
     pub const START: Self = Self { line: 1, column: 1 };
 
     pub(crate) fn invalid(self, message: impl Into<String>) -> Diagnostic {
-        self.says(Kind::Invalid, message.into())
+        self.truncated_diagnostic(Kind::Invalid, message.into())
     }
 
     pub(crate) fn unsupported(self, message: impl Into<String>) -> Diagnostic {
-        self.says(Kind::Unsupported, message.into())
+        self.truncated_diagnostic(Kind::Unsupported, message.into())
     }
 
-    pub(crate) fn says_of(self, kind: Kind, message: impl Into<String>) -> Diagnostic {
-        self.says(kind, message.into())
+    pub(crate) fn diagnostic(self, kind: Kind, message: impl Into<String>) -> Diagnostic {
+        self.truncated_diagnostic(kind, message.into())
     }
 
     /// Cuts long messages, because they may quote the file.
-    fn says(self, kind: Kind, mut message: String) -> Diagnostic {
-        if message.chars().nth(MAX_MESSAGE).is_some() {
-            message = cut_at(&message, MAX_MESSAGE - 1);
+    fn truncated_diagnostic(self, kind: Kind, mut message: String) -> Diagnostic {
+        if message.chars().nth(MAX_MESSAGE_CHARS).is_some() {
+            message = truncate(&message, MAX_MESSAGE_CHARS - 1);
         }
         Diagnostic { line: self.line, column: self.column, kind, message }
     }
 }
 
 /// Shortens a long name for a message.
-pub(crate) fn cut(text: &str) -> String {
-    cut_at(text, MAX_NAME)
+pub(crate) fn excerpt(text: &str) -> String {
+    truncate(text, MAX_NAME_CHARS)
 }
 
-/// Shortens a text to `most` characters, and marks that.
-pub(crate) fn cut_at(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
+/// Shortens a text to `max` characters, and marks that.
+pub(crate) fn truncate(text: &str, max: usize) -> String {
+    match text.char_indices().nth(max) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }
 }
 
 /// The known word closest to `found`, at most two edits away, for "Did you mean".
-pub(crate) fn nearest<'a>(known: impl IntoIterator<Item = &'a str>, found: &str) -> Option<&'a str> {
-    let near = |word: &'a str| Some((distance(word, found).filter(|distance| *distance <= 2)?, word));
+pub(crate) fn closest_match<'a>(known: impl IntoIterator<Item = &'a str>, found: &str) -> Option<&'a str> {
+    let near = |word: &'a str| Some((edit_distance(word, found).filter(|distance| *distance <= 2)?, word));
     known.into_iter().filter_map(near).min_by_key(|(distance, _)| *distance).map(|(_, word)| word)
 }
 
 /// Levenshtein distance. None for long words, which would be slow and never match.
-fn distance(a: &str, b: &str) -> Option<usize> {
+fn edit_distance(a: &str, b: &str) -> Option<usize> {
     if b.len() > 40 {
         return None;
     }
@@ -111,14 +111,14 @@ fn distance(a: &str, b: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::nearest;
+    use super::closest_match;
 
     #[test]
     fn the_nearest_word_is_found() {
         let known = ["steps", "step", "strategy"];
-        assert_eq!(nearest(known, "stepps"), Some("steps"));
-        assert_eq!(nearest(known, "stragety"), Some("strategy"));
-        assert_eq!(nearest(known, "services"), None);
-        assert_eq!(nearest(known, &"s".repeat(1000)), None);
+        assert_eq!(closest_match(known, "stepps"), Some("steps"));
+        assert_eq!(closest_match(known, "stragety"), Some("strategy"));
+        assert_eq!(closest_match(known, "services"), None);
+        assert_eq!(closest_match(known, &"s".repeat(1000)), None);
     }
 }

@@ -60,12 +60,12 @@ pub fn ancestors(job: usize, needs: &[Vec<usize>]) -> Vec<usize> {
 /// Whether a job runs. If not, it is skipped. The error has the place of a condition that cannot be
 /// evaluated.
 pub fn job_runs(condition: &Condition, before: &Before<'_>, contexts: &Object) -> Result<bool, Diagnostic> {
-    runs(condition, before, contexts)
+    evaluate_condition(condition, before, contexts)
 }
 
 /// The status that a step's condition depends on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Steps {
+pub struct StepStatus {
     /// Whether an earlier step failed that was not allowed to.
     pub failed: bool,
     /// Whether the job was cancelled.
@@ -74,7 +74,7 @@ pub struct Steps {
     pub lasting: bool,
 }
 
-impl Steps {
+impl StepStatus {
     pub(crate) fn is_interrupted(self) -> bool {
         self.cancelled && !self.lasting
     }
@@ -84,14 +84,18 @@ impl Steps {
 /// evaluated.
 pub fn step_runs(
     condition: &Condition,
-    steps: Steps,
+    steps: StepStatus,
     files: &dyn Environment,
     contexts: &Object,
 ) -> Result<bool, Diagnostic> {
-    runs(condition, &StepEnvironment { steps, files }, contexts)
+    evaluate_condition(condition, &StepEnvironment { steps, files }, contexts)
 }
 
-fn runs(condition: &Condition, environment: &dyn Environment, contexts: &Object) -> Result<bool, Diagnostic> {
+fn evaluate_condition(
+    condition: &Condition,
+    environment: &dyn Environment,
+    contexts: &Object,
+) -> Result<bool, Diagnostic> {
     let value = evaluate(&condition.expression, contexts, environment, Options::default());
     value.map(|value| value.is_truthy()).map_err(|error| condition.at.invalid(error.to_string()))
 }
@@ -117,13 +121,14 @@ impl Environment for Before<'_> {
 }
 
 struct StepEnvironment<'a> {
-    steps: Steps,
+    steps: StepStatus,
     files: &'a dyn Environment,
 }
 
 impl Environment for StepEnvironment<'_> {
     fn status(&self, asked: Status, _: &[Value]) -> Result<bool, String> {
-        let (Steps { failed, cancelled, .. }, is_interrupted) = (self.steps, self.steps.is_interrupted());
+        let (StepStatus { failed, cancelled, .. }, is_interrupted) =
+            (self.steps, self.steps.is_interrupted());
         Ok(match asked {
             Status::Always => true,
             Status::Cancelled => cancelled,

@@ -25,16 +25,16 @@
 mod budget;
 mod built_in;
 mod compile;
-mod complaints;
 pub mod contexts;
 mod diagnostic;
+mod diagnostic_list;
 pub mod events;
 mod expand;
 pub mod expression;
+mod file_cache;
 mod filter;
 pub mod graph;
 mod image_hint;
-mod library;
 pub mod matrix;
 pub mod model;
 mod read;

@@ -1,7 +1,7 @@
 //! Reads a workflow file as GitHub does.
 
-use crate::complaints::Complaints;
 use crate::diagnostic::Diagnostic;
+use crate::diagnostic_list::Diagnostics;
 use crate::model::{self, Workflow};
 use crate::template::Template;
 use crate::{schema, yaml};
@@ -13,27 +13,27 @@ use crate::{schema, yaml};
 /// most 100 errors, in file order.
 #[must_use]
 pub fn read(bytes: &[u8]) -> (Option<Workflow>, Vec<Diagnostic>) {
-    let (read, complaints) = read_all(bytes);
-    (read.map(|(workflow, _)| workflow), complaints.sorted())
+    let (read, diags) = read_all(bytes);
+    (read.map(|(workflow, _)| workflow), diags.into_errors())
 }
 
 /// As [`read`], but returns the collected problems so that more can be added, and the template of the model.
-pub(crate) fn read_all(bytes: &[u8]) -> (Option<(Workflow, Template)>, Complaints) {
-    let mut complaints = Complaints::default();
+pub(crate) fn read_all(bytes: &[u8]) -> (Option<(Workflow, Template)>, Diagnostics) {
+    let mut diags = Diagnostics::default();
     let node = match yaml::parse(bytes) {
         Ok(node) => node,
         Err(error) => {
-            complaints.add(error);
-            return (None, complaints);
+            diags.add(error);
+            return (None, diags);
         }
     };
-    let template = schema::read(&node, &schema::WORKFLOW, &mut complaints);
+    let template = schema::read(&node, &schema::WORKFLOW, &mut diags);
     // Like GitHub, check the meaning only if the structure is valid. Fixing the structure may fix the rest,
     // too.
-    if complaints.any_invalid() {
-        let workflow = model::workflow(&template, &mut Complaints::default());
-        return (Some((workflow, template)), complaints);
+    if diags.any_invalid() {
+        let workflow = model::workflow(&template, &mut Diagnostics::default());
+        return (Some((workflow, template)), diags);
     }
-    let workflow = model::workflow(&template, &mut complaints);
-    (Some((workflow, template)), complaints)
+    let workflow = model::workflow(&template, &mut diags);
+    (Some((workflow, template)), diags)
 }

@@ -46,7 +46,7 @@ impl Remote {
 }
 
 /// The path in `uses: ./path` or `$/path`, which is in the same repository.
-fn own_path(uses: &str) -> Option<&str> {
+fn local_path(uses: &str) -> Option<&str> {
     uses.strip_prefix("./").or_else(|| uses.strip_prefix("$/"))
 }
 
@@ -54,7 +54,7 @@ fn own_path(uses: &str) -> Option<&str> {
 /// the repository.
 #[must_use]
 pub fn directory_of(uses: &str) -> Option<String> {
-    let path = own_path(uses)?;
+    let path = local_path(uses)?;
     let parts: Vec<_> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
     let fine = |part: &&str| *part != ".." && !part.contains(char::is_control);
     parts.iter().all(fine).then(|| parts.join("/"))

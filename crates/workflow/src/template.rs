@@ -1,13 +1,13 @@
 //! A value of a workflow file that may contain expressions. The schema creates it, and the model is made from
 //! it.
 
-use crate::budget::{Budget, ENTRY};
+use crate::budget::{Budget, ENTRY_OVERHEAD_BYTES};
 use crate::diagnostic::At;
 use crate::expression::{Environment, Error, Expression, Object, Options, Value, evaluate};
 use crate::yaml::{Node, number_text};
 
-/// For a list or a map after its expressions are evaluated.
-const RESOLVED: Budget = Budget::mebibytes(8);
+/// Limits the size of an evaluated list or map.
+const COLLECTION_BUDGET: Budget = Budget::mebibytes(8);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
@@ -30,12 +30,12 @@ pub enum Content {
     /// Keys and values in order.
     Map(Vec<(Template, Template)>),
     /// Troupe's own YAML, which GitHub's language does not define.
-    Foreign(Foreign),
+    Foreign(ExtensionYaml),
 }
 
 /// Unparsed YAML of a key that only Troupe has.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Foreign(pub(crate) Node);
+pub struct ExtensionYaml(pub(crate) Node);
 
 impl Template {
     /// The value as text. None for expressions, lists and maps.
@@ -63,7 +63,7 @@ impl Template {
         }
     }
 
-    /// About the bytes that it takes.
+    /// Approximate memory use in bytes.
     pub(crate) fn size(&self) -> usize {
         let content = match &self.content {
             Content::Null | Content::Boolean(_) | Content::Number(_) | Content::Insert => 0,
@@ -71,16 +71,16 @@ impl Template {
             Content::Expression(expression) => expression.size(),
             Content::List(items) => items.iter().map(Self::size).sum(),
             Content::Map(entries) => entries.iter().map(|(key, value)| key.size() + value.size()).sum(),
-            Content::Foreign(Foreign(node)) => node.size(),
+            Content::Foreign(ExtensionYaml(node)) => node.size(),
         };
-        ENTRY + content
+        ENTRY_OVERHEAD_BYTES + content
     }
 
     /// Evaluates all expressions in the value. An item of a list whose expression gives a list is replaced by that
     /// list's items. The error has the place of the value with the first expression
     /// that failed, or that made a list or a map too large.
     pub fn resolve(&self, contexts: &Object, environment: &dyn Environment) -> Result<Value, (At, Error)> {
-        Resolver { contexts, environment, budget: RESOLVED }.value(self)
+        Resolver { contexts, environment, budget: COLLECTION_BUDGET }.value(self)
     }
 }
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use crate::budget::{Budget, size_of_texts};
-use crate::diagnostic::{At, Diagnostic, cut};
+use crate::diagnostic::{At, Diagnostic, excerpt};
 use crate::expression::{NoEnvironment, Object, Value, Visit};
 use crate::matrix;
 use crate::model::{Dynamic, Job, Located, Strategy, Work};
 use crate::template::{Content, Template};
 
-/// For the names and labels of all variants of a job.
-const NAMES: Budget = Budget::mebibytes(1);
+/// Limits the names and labels of all variants of a job.
+const NAMES_BUDGET: Budget = Budget::mebibytes(1);
 
 /// One of the jobs that a job with a matrix becomes.
 #[derive(Debug, Clone)]
@@ -28,7 +28,7 @@ pub struct Variant {
 /// Fails if the matrix is invalid or creates too many jobs, or if an expression cannot be evaluated. The
 /// error has the place.
 pub fn variants(job: &Job, contexts: &Object) -> Result<Vec<Variant>, Diagnostic> {
-    let found = Found::of(job.strategy.as_ref(), contexts)?;
+    let found = EvaluatedStrategy::evaluate(job.strategy.as_ref(), contexts)?;
     let combinations = match &found.matrix {
         None => vec![None],
         Some((at, matrix)) => {
@@ -36,8 +36,8 @@ pub fn variants(job: &Job, contexts: &Object) -> Result<Vec<Variant>, Diagnostic
             made.into_iter().map(Some).collect()
         }
     };
-    let limits = Limits::of(&found, combinations.len())?;
-    let mut budget = NAMES;
+    let limits = StrategySettings::new(&found, combinations.len())?;
+    let mut budget = NAMES_BUDGET;
     let variant = |(index, combination): (usize, &Option<Arc<Object>>)| {
         let mut contexts = contexts.clone();
         let matrix = combination.as_ref().map_or(Value::Null, |one| Value::Object(Arc::clone(one)));
@@ -58,23 +58,25 @@ fn count(job: &Job, text: &String, budget: &mut Budget) -> Result<(), Diagnostic
 
 /// The evaluated `strategy`, with the place of each part.
 #[derive(Default)]
-struct Found {
+struct EvaluatedStrategy {
     matrix: Option<(At, Value)>,
     fail_fast: Option<(At, Value)>,
     max_parallel: Option<(At, Value)>,
 }
 
-impl Found {
-    fn of(strategy: Option<&Strategy>, contexts: &Object) -> Result<Self, Diagnostic> {
+impl EvaluatedStrategy {
+    fn evaluate(strategy: Option<&Strategy>, contexts: &Object) -> Result<Self, Diagnostic> {
         let Some(strategy) = strategy else { return Ok(Self::default()) };
         if let Some(whole) = &strategy.whole {
-            return Self::of_whole(whole.at, &resolve(whole, contexts)?);
+            return Self::from_map(whole.at, &resolve(whole, contexts)?);
         }
         let matrix = strategy.matrix.as_ref().map(|found| Ok((found.at, resolve(found, contexts)?)));
         let fail_fast = strategy.fail_fast.as_ref();
-        let fail_fast = fail_fast.map(|found| Ok((found.at, value_of(found, contexts, Value::Boolean)?)));
+        let fail_fast =
+            fail_fast.map(|found| Ok((found.at, evaluate_dynamic(found, contexts, Value::Boolean)?)));
         let parallel = strategy.max_parallel.as_ref();
-        let parallel = parallel.map(|found| Ok((found.at, value_of(found, contexts, Value::Number)?)));
+        let parallel =
+            parallel.map(|found| Ok((found.at, evaluate_dynamic(found, contexts, Value::Number)?)));
         Ok(Self {
             matrix: matrix.transpose()?,
             fail_fast: fail_fast.transpose()?,
@@ -82,13 +84,13 @@ impl Found {
         })
     }
 
-    fn of_whole(at: At, value: &Value) -> Result<Self, Diagnostic> {
+    fn from_map(at: At, value: &Value) -> Result<Self, Diagnostic> {
         const KEYS: [&str; 3] = ["matrix", "fail-fast", "max-parallel"];
         let Value::Object(map) = value else {
             return Err(at.invalid("the expression for strategy must give a map"));
         };
         if let Some((name, _)) = map.iter().find(|(name, _)| !KEYS.contains(name)) {
-            let (name, allowed) = (cut(name), KEYS.join(", "));
+            let (name, allowed) = (excerpt(name), KEYS.join(", "));
             return Err(at.invalid(format!(
                 "the expression for strategy gives the unknown key {name:?}. Allowed: {allowed}"
             )));
@@ -99,14 +101,14 @@ impl Found {
 }
 
 /// The parts of `strategy` that are the same for all variants.
-struct Limits {
+struct StrategySettings {
     total: usize,
     fail_fast: bool,
     max_parallel: f64,
 }
 
-impl Limits {
-    fn of(found: &Found, total: usize) -> Result<Self, Diagnostic> {
+impl StrategySettings {
+    fn new(found: &EvaluatedStrategy, total: usize) -> Result<Self, Diagnostic> {
         let mut limits = Self { total, fail_fast: true, max_parallel: total as f64 };
         if let Some((_, value)) = &found.fail_fast {
             limits.fail_fast = value.is_truthy();
@@ -133,13 +135,13 @@ impl Limits {
     }
 }
 
-fn value_of<T: Clone>(
+fn evaluate_dynamic<T: Clone>(
     found: &Located<Dynamic<T>>,
     contexts: &Object,
     make: fn(T) -> Value,
 ) -> Result<Value, Diagnostic> {
     match &found.value {
-        Dynamic::Is(value) => Ok(make(value.clone())),
+        Dynamic::Literal(value) => Ok(make(value.clone())),
         Dynamic::Computed(expression) => {
             let template = Template { at: found.at, content: Content::Expression(expression.clone()) };
             resolve(&template, contexts)
@@ -163,12 +165,12 @@ fn name(job: &Job, combination: Option<&Object>, contexts: &Object) -> Result<St
                         matches!(seen, Visit::Context(name) if name.eq_ignore_ascii_case("matrix"));
                 });
             }
-            let text = value_of(name, contexts, Value::text)?.as_text().to_string();
+            let text = evaluate_dynamic(name, contexts, Value::text)?.as_text().to_string();
             (if text.is_empty() { job.id.value.clone() } else { text }, names_matrix)
         }
     };
     Ok(match combination {
-        Some(combination) if !names_matrix => format!("{text} {}", matrix::shown(combination)),
+        Some(combination) if !names_matrix => format!("{text} {}", matrix::name_suffix(combination)),
         _ => text,
     })
 }
@@ -178,7 +180,7 @@ fn labels(job: &Job, contexts: &Object, budget: &mut Budget) -> Result<Vec<Strin
     let Work::Steps(work) = &job.work else { return Ok(Vec::new()) };
     let mut labels = Vec::new();
     for label in work.runs_on.iter().flat_map(|runs_on| &runs_on.labels) {
-        let value = value_of(label, contexts, Value::text)?;
+        let value = evaluate_dynamic(label, contexts, Value::text)?;
         let items = match &value {
             Value::Array(array) => &array.items[..],
             Value::Object(_) => return Err(label.at.invalid("expected a label in runs-on, found a map")),

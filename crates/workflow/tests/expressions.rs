@@ -173,7 +173,7 @@ fn limits_hold_whatever_is_written() {
 
 #[test]
 fn status_functions_are_detected() {
-    let asks = |text: &str| Expression::parse(text, &SCOPE).unwrap().asks_for_status();
+    let asks = |text: &str| Expression::parse(text, &SCOPE).unwrap().has_status_function();
     assert!(
         asks("!cancelled()")
             && asks("github.ref == 'x' || (1 == 1 && FAILURE())")

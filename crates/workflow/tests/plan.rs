@@ -1,9 +1,9 @@
 //! Events, matrices and conditions, as in GitHub's documentation.
 
-use workflow::events::{Happened, starts};
+use workflow::events::{TriggerEvent, starts};
 use workflow::expression::{NoEnvironment, Object, Value};
-use workflow::graph::{Before, Outcome, Steps, ancestors, job_runs, step_runs};
-use workflow::matrix::{Invalid, combinations, shown};
+use workflow::graph::{Before, Outcome, StepStatus, ancestors, job_runs, step_runs};
+use workflow::matrix::{MatrixError, combinations, name_suffix};
 use workflow::model::{Job, Work};
 use workflow::{Variant, read, variants};
 
@@ -105,8 +105,8 @@ fn a_matrix_that_makes_no_jobs_or_too_many_is_refused() {
         let found = made(&strategy).unwrap_err();
         assert!(found.contains(wanted), "{found}\nwanted {wanted}");
     }
-    assert_eq!(combinations(&Value::Null).unwrap_err(), Invalid::Form("matrix".to_owned(), "a map"));
-    assert_eq!(shown(&Object::default()), "()");
+    assert_eq!(combinations(&Value::Null).unwrap_err(), MatrixError::Form("matrix".to_owned(), "a map"));
+    assert_eq!(name_suffix(&Object::default()), "()");
 }
 
 #[test]
@@ -177,8 +177,13 @@ fn a_step_runs_as_its_condition_says_of_the_steps_before_it() {
         let job = jobs(&text).remove(0);
         let Work::Steps(work) = &job.work else { panic!("{job:?}") };
         let condition = work.steps[0].condition.as_ref().unwrap();
-        step_runs(condition, Steps { failed, cancelled, lasting: false }, &NoEnvironment, &Object::default())
-            .map_err(|e| e.to_string())
+        step_runs(
+            condition,
+            StepStatus { failed, cancelled, lasting: false },
+            &NoEnvironment,
+            &Object::default(),
+        )
+        .map_err(|e| e.to_string())
     };
     for (condition, failed, cancelled, wanted) in [
         ("", false, false, true),
@@ -201,12 +206,12 @@ fn a_step_runs_as_its_condition_says_of_the_steps_before_it() {
 
 #[test]
 fn an_event_starts_what_asks_for_it() {
-    let wants = |on: &str, happened: Happened<'_>| {
+    let wants = |on: &str, happened: TriggerEvent<'_>| {
         let (workflow, found) = read(format!("on: {on}\njobs: {{a: {{runs-on: x}}}}\n").as_bytes());
         assert!(found.is_empty(), "{found:?}");
         workflow.unwrap().on.iter().any(|trigger| starts(trigger, &happened).unwrap())
     };
-    let push = |git_ref: &'static str| Happened { event: "push", git_ref, ..Happened::default() };
+    let push = |git_ref: &'static str| TriggerEvent { event: "push", git_ref, ..TriggerEvent::default() };
     let branches = "{push: {branches: ['releases/**', '!releases/**-alpha']}}";
     for (on, happened, wanted) in [
         ("push", push("refs/heads/x"), true),
@@ -233,15 +238,15 @@ fn an_event_starts_what_asks_for_it() {
         (ignored, changed(&["docs/a", "b"]), true),
         (ignored, changed(&["docs/a"]), false),
     ] {
-        let happened = Happened { changed: Some(&files), ..push("refs/heads/x") };
+        let happened = TriggerEvent { changed: Some(&files), ..push("refs/heads/x") };
         assert_eq!(wants(on, happened), wanted, "{on} {files:?}");
     }
     assert!(wants(paths, push("refs/heads/x")), "path filters match if the changed files are not known");
-    let pull = |action: &'static str| Happened {
+    let pull = |action: &'static str| TriggerEvent {
         event: "pull_request",
         action,
         git_ref: "refs/heads/main",
-        ..Happened::default()
+        ..TriggerEvent::default()
     };
     assert!(wants("pull_request", pull("opened")) && wants("pull_request", pull("synchronize")));
     assert!(
@@ -262,10 +267,15 @@ fn an_event_starts_what_asks_for_it() {
         ("{merge_group: {branches: [main]}}", "merge_group", "checks_requested", true),
         ("{merge_group: {branches: [next]}}", "merge_group", "checks_requested", false),
     ] {
-        let happened = Happened { event, action, git_ref: "refs/heads/main", ..Happened::default() };
+        let happened = TriggerEvent { event, action, git_ref: "refs/heads/main", ..TriggerEvent::default() };
         assert_eq!(wants(on, happened), wanted, "{on} {action}");
     }
-    let run = Happened { event: "workflow_run", action: "completed", workflow: "CI", ..Happened::default() };
+    let run = TriggerEvent {
+        event: "workflow_run",
+        action: "completed",
+        workflow: "CI",
+        ..TriggerEvent::default()
+    };
     assert!(wants("{workflow_run: {workflows: [CI], types: [completed]}}", run));
     assert!(!wants("{workflow_run: {workflows: [Other]}}", run));
 }

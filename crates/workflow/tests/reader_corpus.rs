@@ -125,7 +125,7 @@ fn recorded_text(value: &Value) -> &str {
 
 fn own_text(found: &Located<Dynamic<String>>) -> &str {
     match &found.value {
-        Dynamic::Is(text) => text,
+        Dynamic::Literal(text) => text,
         Dynamic::Computed(expression) => expression.text(),
     }
 }

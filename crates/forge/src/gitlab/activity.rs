@@ -1,6 +1,6 @@
 //! Reads GitLab's events that are neither pushes nor merge requests, and adds GitHub's keys.
 //!
-//! Traps:
+//! Pitfalls:
 //! - Comments, issues and wiki pages have their action in `object_attributes`, releases and milestones beside it.
 //! - The `update` of an issue can be anything, as that of a merge request.
 //! - Comments have had an action only since version 16.11.
@@ -9,13 +9,13 @@ use domain::EventKind;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Changed, ChangedLabels, Label, names};
+use super::{FieldChange, Label, LabelChange, label_names};
 use crate::activity::{Activity, Comment, Issue};
-use crate::body::{no_run, not_asked_for};
+use crate::body::{no_run, unsupported_event};
 use crate::event::Person;
-use crate::hub::activity::released;
+use crate::github_format::activity::target_release_tag;
 use crate::json::{self, List, Number, Object, Text};
-use crate::{Rejected, What};
+use crate::{ParsedEvent, Rejected};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -55,29 +55,29 @@ struct Attributes {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Changes {
-    title: Object<Changed>,
-    description: Object<Changed>,
-    labels: Object<ChangedLabels>,
-    assignees: Object<ChangedList>,
-    milestone_id: Object<ChangedId>,
-    discussion_locked: Object<Changed>,
+    title: Object<FieldChange>,
+    description: Object<FieldChange>,
+    labels: Object<LabelChange>,
+    assignees: Object<ListChange>,
+    milestone_id: Object<IdChange>,
+    discussion_locked: Object<FieldChange>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct ChangedList {
+struct ListChange {
     previous: List<serde::de::IgnoredAny>,
     current: List<serde::de::IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct ChangedId {
+struct IdChange {
     current: Number,
 }
 
 impl Attributes {
-    fn issue(&self, labels: &[String]) -> serde_json::Value {
+    fn to_github_issue(&self, labels: &[String]) -> serde_json::Value {
         Issue {
             number: self.iid.0,
             title: &self.title,
@@ -86,35 +86,35 @@ impl Attributes {
             is_closed: &*self.state == "closed",
             labels,
         }
-        .json()
+        .to_json()
     }
 }
 
 /// Reads an event. `request` reads the merge request that a comment is on.
-pub(super) fn read(
+pub(super) fn parse_event(
     kind: &str,
     json: &[u8],
     author: &Person,
-    request: impl FnOnce() -> Result<What, Rejected>,
-) -> Result<What, Rejected> {
+    request: impl FnOnce() -> Result<ParsedEvent, Rejected>,
+) -> Result<ParsedEvent, Rejected> {
     let body: Body = json::read(json)?;
     if kind == "release" {
-        return release(&body);
+        return parse_release(&body);
     }
     let Some(about) = &body.object_attributes.0 else {
         return Ok(no_run(format!("event {kind:?} does not contain its object_attributes")));
     };
     match (kind, &*about.noteable_type) {
-        ("issue" | "work_item", _) => Ok(issue(&body, about)),
-        ("note", "MergeRequest") => Ok(comment(about, author).on(request()?)),
-        ("note", "Issue") => Ok(on_issue(&body, &comment(about, author))),
-        ("wiki_page", _) => Ok(page(about)),
-        ("milestone", _) => Ok(milestone(&body.action, about)),
-        (other, _) => Ok(not_asked_for(other)),
+        ("issue" | "work_item", _) => Ok(parse_issue(&body, about)),
+        ("note", "MergeRequest") => Ok(parse_comment(about, author).to_event(request()?)),
+        ("note", "Issue") => Ok(parse_issue_comment(&body, &parse_comment(about, author))),
+        ("wiki_page", _) => Ok(parse_wiki_page(about)),
+        ("milestone", _) => Ok(parse_milestone(&body.action, about)),
+        (other, _) => Ok(unsupported_event(other)),
     }
 }
 
-fn release(body: &Body) -> Result<What, Rejected> {
+fn parse_release(body: &Body) -> Result<ParsedEvent, Rejected> {
     let action = match &*body.action {
         "create" => "published",
         "update" => "edited",
@@ -129,30 +129,31 @@ fn release(body: &Body) -> Result<What, Rejected> {
         "draft": false,
         "prerelease": false,
     });
-    let activity = Activity::new(EventKind::Release, action, &body.name).with(json!({ "release": release }));
-    released(activity, &body.tag)
+    let activity =
+        Activity::new(EventKind::Release, action, &body.name).with_details(json!({ "release": release }));
+    target_release_tag(activity, &body.tag)
 }
 
-fn issue(body: &Body, about: &Attributes) -> What {
+fn parse_issue(body: &Body, about: &Attributes) -> ParsedEvent {
     let action = match &*about.action {
         "open" => "opened",
         "close" => "closed",
         "reopen" => "reopened",
-        "update" => updated(&body.changes),
+        "update" => classify_update(&body.changes),
         other => other,
     };
-    let labels = names(if about.labels.items.is_empty() { &body.labels } else { &about.labels });
+    let labels = label_names(if about.labels.items.is_empty() { &body.labels } else { &about.labels });
     let activity = Activity::new(EventKind::Issues, action, &about.title);
-    let activity = activity.with(json!({ "issue": about.issue(&labels) }));
-    let changed = body.changes.0.as_ref().and_then(|changes| changes.labels.0.as_ref()?.one());
+    let activity = activity.with_details(json!({ "issue": about.to_github_issue(&labels) }));
+    let changed = body.changes.0.as_ref().and_then(|changes| changes.labels.0.as_ref()?.single_label());
     match changed.filter(|_| ["labeled", "unlabeled"].contains(&action)) {
-        Some(label) => activity.with(json!({ "label": { "name": label } })).into_what(),
-        None => activity.into_what(),
+        Some(label) => activity.with_details(json!({ "label": { "name": label } })).into_parsed(),
+        None => activity.into_parsed(),
     }
 }
 
 /// GitHub's name of an update, or `updated` if GitHub has none, as for a new due date.
-fn updated(changes: &Object<Changes>) -> &'static str {
+fn classify_update(changes: &Object<Changes>) -> &'static str {
     let Some(changes) = &changes.0 else { return "updated" };
     if let Some(labels) = &changes.labels.0 {
         let is_fewer = labels.current.items.len() < labels.previous.items.len();
@@ -171,7 +172,7 @@ fn updated(changes: &Object<Changes>) -> &'static str {
     if changes.title.0.is_some() || changes.description.0.is_some() { "edited" } else { "updated" }
 }
 
-fn comment<'a>(note: &'a Attributes, author: &'a Person) -> Comment<'a> {
+fn parse_comment<'a>(note: &'a Attributes, author: &'a Person) -> Comment<'a> {
     Comment {
         action: if &*note.action == "update" { "edited" } else { "created" },
         body: &note.note,
@@ -181,13 +182,14 @@ fn comment<'a>(note: &'a Attributes, author: &'a Person) -> Comment<'a> {
     }
 }
 
-fn on_issue(body: &Body, comment: &Comment<'_>) -> What {
+fn parse_issue_comment(body: &Body, comment: &Comment<'_>) -> ParsedEvent {
     let Some(issue) = &body.issue.0 else { return no_run("the comment does not contain its issue") };
-    let details = json!({ "issue": issue.issue(&names(&issue.labels)), "comment": comment.json() });
-    Activity::new(EventKind::IssueComment, comment.action, &issue.title).with(details).into_what()
+    let details =
+        json!({ "issue": issue.to_github_issue(&label_names(&issue.labels)), "comment": comment.to_json() });
+    Activity::new(EventKind::IssueComment, comment.action, &issue.title).with_details(details).into_parsed()
 }
 
-fn page(about: &Attributes) -> What {
+fn parse_wiki_page(about: &Attributes) -> ParsedEvent {
     let action = match &*about.action {
         "create" => "created",
         "update" => "edited",
@@ -199,10 +201,10 @@ fn page(about: &Attributes) -> What {
         "action": action,
         "html_url": &*about.url,
     }]);
-    Activity::new(EventKind::Gollum, "", &about.title).with(json!({ "pages": page })).into_what()
+    Activity::new(EventKind::Gollum, "", &about.title).with_details(json!({ "pages": page })).into_parsed()
 }
 
-fn milestone(action: &str, about: &Attributes) -> What {
+fn parse_milestone(action: &str, about: &Attributes) -> ParsedEvent {
     let action = match action {
         "create" => "created",
         "close" => "closed",
@@ -216,5 +218,5 @@ fn milestone(action: &str, about: &Attributes) -> What {
         "description": &*about.description,
         "state": if &*about.state == "closed" { "closed" } else { "open" },
     } });
-    Activity::new(EventKind::Milestone, action, &about.title).with(milestone).into_what()
+    Activity::new(EventKind::Milestone, action, &about.title).with_details(milestone).into_parsed()
 }

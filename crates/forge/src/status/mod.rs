@@ -2,8 +2,8 @@
 //!
 //! Pure. The format of each forge is in the module of that forge.
 
-mod answer;
 mod dispatch;
+mod response;
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ use sha2::{Digest, Sha256};
 
 use crate::Forge;
 
-pub use answer::{Next, next};
 pub use dispatch::request;
+pub use response::{Next, next};
 
 /// The state of the build of a commit. Not every forge distinguishes all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -35,7 +35,7 @@ pub struct Status<'a> {
     /// (Gitea, Forgejo), `https://HOST/api/v4` (GitLab), `https://api.bitbucket.org/2.0`,
     /// `https://HOST/rest/api/latest` (Data Center).
     pub api_url: &'a str,
-    /// The repository's name on the forge ([`crate::Repository::name`]).
+    /// The repository's name on the forge ([`crate::Repository::shorten_unique`]).
     pub repository: &'a str,
     /// 40 or 64 hexadecimal digits.
     pub commit: &'a str,
@@ -56,7 +56,7 @@ pub struct Request {
     /// GET, POST or DELETE.
     pub method: &'static str,
     pub url: String,
-    /// Include the token.
+    /// These contain the token.
     pub headers: Vec<(&'static str, String)>,
     /// JSON.
     pub body: String,
@@ -73,15 +73,15 @@ impl fmt::Debug for Request {
 
 /// Why no request can be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unsendable {
+pub enum RequestError {
     #[error("{} has no commit statuses", .forge.as_str())]
     NoStatuses { forge: Forge },
     #[error("{field}: expected {expected}")]
     Field { field: &'static str, expected: &'static str },
 }
 
-pub(crate) fn field(field: &'static str, expected: &'static str) -> Unsendable {
-    Unsendable::Field { field, expected }
+pub(crate) fn invalid_field(field: &'static str, expected: &'static str) -> RequestError {
+    RequestError::Field { field, expected }
 }
 
 /// Builds a POST with a JSON body. GitHub refuses requests without a user agent.
@@ -106,23 +106,23 @@ pub(crate) fn post(
 }
 
 /// The characters that may stay unencoded in a path.
-const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Encodes text as one segment of a path.
-pub(crate) fn part(text: &str) -> String {
-    utf8_percent_encode(text, IN_PATH).to_string()
+pub(crate) fn encode_segment(text: &str) -> String {
+    utf8_percent_encode(text, PATH_ESCAPES).to_string()
 }
 
 /// Encodes a repository's name as several segments of a path.
-pub(crate) fn parts(repository: &str) -> String {
-    repository.split('/').map(part).collect::<Vec<_>>().join("/")
+pub(crate) fn encode_path(repository: &str) -> String {
+    repository.split('/').map(encode_segment).collect::<Vec<_>>().join("/")
 }
 
-/// Cuts a name to `most` characters (at least 17) and keeps it unique by a digest.
-pub(crate) fn name(text: &str, most: usize) -> String {
-    if text.chars().count() <= most {
+/// Cuts a name to `max_chars` characters (at least 17) and keeps it unique by a digest.
+pub(crate) fn shorten_unique(text: &str, max_chars: usize) -> String {
+    if text.chars().count() <= max_chars {
         return text.to_owned();
     }
     let digest = hex::encode(&Sha256::digest(text)[..8]);
-    text.chars().take(most - 17).chain(['-']).chain(digest.chars()).collect()
+    text.chars().take(max_chars - 17).chain(['-']).chain(digest.chars()).collect()
 }

@@ -1,6 +1,6 @@
 //! Test support: sample bodies of each forge, and helpers for the results.
 
-use forge::{Event, Forge, PullRequest, Push, Received, Rejected, What};
+use forge::{Event, Forge, ParsedEvent, PullRequest, Push, Received, Rejected};
 use serde_json::{Value, json};
 
 use super::{SHA, send};
@@ -104,14 +104,14 @@ pub fn sent(forge: Forge, event: &str, body: &Value) -> Result<Received, Rejecte
 
 pub fn only_push(received: &Received) -> &Push {
     match &received.what[..] {
-        [What::Event(Event::Push(push))] => push,
+        [ParsedEvent::Event(Event::Push(push))] => push,
         other => panic!("{other:?}"),
     }
 }
 
 pub fn only_request(received: &Received) -> &PullRequest {
     match &received.what[..] {
-        [What::Event(Event::PullRequest(request))] => request,
+        [ParsedEvent::Event(Event::PullRequest(request))] => request,
         other => panic!("{other:?}"),
     }
 }

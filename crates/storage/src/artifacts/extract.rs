@@ -13,7 +13,7 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use tokio_util::sync::CancellationToken;
 
 use super::{Entry, Reader};
-use crate::caches::unpack::parent;
+use crate::caches::unpack::open_parent_directory;
 
 impl Reader {
     /// Passes each file to `write`, which must read all of it. Call on a blocking thread of the runtime.
@@ -45,7 +45,7 @@ pub fn write_file(
     owner: Option<(u32, u32)>,
     from: &mut dyn BufRead,
 ) -> io::Result<()> {
-    let (parent, name) = (parent(root, path, owner)?, path.file_name().ok_or(Errno::INVAL)?);
+    let (parent, name) = (open_parent_directory(root, path, owner)?, path.file_name().ok_or(Errno::INVAL)?);
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let create = || openat(&parent, name, flags, Mode::RUSR);
     let mut file = File::from(match create() {

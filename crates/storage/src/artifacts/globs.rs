@@ -51,7 +51,7 @@ pub(crate) struct Globs {
 
 #[derive(Debug)]
 struct Rule {
-    chooses: bool,
+    includes: bool,
     set: GlobSet,
     /// The directories in the pattern before its first wildcard.
     head: Vec<String>,
@@ -60,7 +60,7 @@ struct Rule {
 }
 
 impl Rule {
-    fn is_along(&self, directory: &Path) -> bool {
+    fn shares_prefix_with(&self, directory: &Path) -> bool {
         self.head.iter().zip(directory).all(|(wanted, found)| found == wanted.as_str())
     }
 }
@@ -68,53 +68,59 @@ impl Rule {
 impl Globs {
     /// Parses relative patterns. The flag says whether a pattern includes or excludes.
     pub(crate) fn new<'a>(patterns: impl IntoIterator<Item = (bool, &'a str)>) -> Result<Self, Error> {
-        Self::below(patterns.into_iter().map(|(chooses, pattern)| (chooses, Path::new(""), pattern)))
+        Self::with_base_directories(
+            patterns.into_iter().map(|(includes, pattern)| (includes, Path::new(""), pattern)),
+        )
     }
 
-    /// The same, each pattern below a directory whose name is no glob.
-    pub(super) fn below<'a>(
+    /// Like [`Self::new`], but each pattern is relative to a literal directory.
+    pub(super) fn with_base_directories<'a>(
         patterns: impl IntoIterator<Item = (bool, &'a Path, &'a str)>,
     ) -> Result<Self, Error> {
-        let (mut budget, mut taken) = (PatternBudget::default(), Vec::new());
-        for (chooses, base, pattern) in patterns {
+        let (mut budget, mut accepted) = (PatternBudget::default(), Vec::new());
+        for (includes, base, pattern) in patterns {
             let too_large = |why| Error::BadPattern { pattern: pattern.chars().take(200).collect(), why };
             budget.take(pattern).map_err(too_large)?;
-            taken.push((chooses, base, pattern));
+            accepted.push((includes, base, pattern));
         }
-        let rules = taken.into_iter().map(|(chooses, base, pattern)| {
-            let head =
-                base.iter().map(|part| part.to_string_lossy().into_owned()).chain(head(pattern)).collect();
+        let rules = accepted.into_iter().map(|(includes, base, pattern)| {
+            let head = base
+                .iter()
+                .map(|part| part.to_string_lossy().into_owned())
+                .chain(literal_prefix(pattern))
+                .collect();
             let depth = if pattern.contains("**") { usize::MAX } else { base.join(pattern).iter().count() };
-            Ok(Rule { chooses, set: set(base, pattern)?, head, depth })
+            Ok(Rule { includes, set: compile_glob_set(base, pattern)?, head, depth })
         });
         let rules: Vec<_> = rules.collect::<Result<_, Error>>()?;
         let mut heads: Vec<_> =
-            rules.iter().filter(|rule| rule.chooses).map(|rule| rule.head.clone()).collect();
+            rules.iter().filter(|rule| rule.includes).map(|rule| rule.head.clone()).collect();
         heads.sort_unstable();
         heads.dedup_by(|head, before| head.starts_with(before));
         Ok(Self { rules, heads })
     }
 
     pub(crate) fn matches(&self, path: &Path) -> bool {
-        let said = self.rules.iter().rev().find(|rule| rule.set.is_match(path));
-        said.is_some_and(|rule| rule.chooses)
+        let last_match = self.rules.iter().rev().find(|rule| rule.set.is_match(path));
+        last_match.is_some_and(|rule| rule.includes)
     }
 
     /// Whether anything below this directory could match. Other directories are not even listed.
-    pub(crate) fn may_be_below(&self, directory: &Path) -> bool {
-        self.rules.iter().any(|rule| rule.chooses && rule.is_along(directory))
+    pub(crate) fn may_match_below(&self, directory: &Path) -> bool {
+        self.rules.iter().any(|rule| rule.includes && rule.shares_prefix_with(directory))
     }
 
-    /// Like [`Self::may_be_below`], but also false for directories that are excluded, or too deep.
-    pub(super) fn enters(&self, directory: &Path) -> bool {
-        let leads_on =
-            |rule: &Rule| rule.chooses && rule.is_along(directory) && directory.iter().count() < rule.depth;
-        let said = self.rules.iter().rev().find(|rule| leads_on(rule) || rule.set.is_match(directory));
-        said.is_some_and(|rule| rule.chooses)
+    /// Like [`Self::may_match_below`], but also false for directories that are excluded, or too deep.
+    pub(super) fn should_descend(&self, directory: &Path) -> bool {
+        let leads_on = |rule: &Rule| {
+            rule.includes && rule.shares_prefix_with(directory) && directory.iter().count() < rule.depth
+        };
+        let last_match = self.rules.iter().rev().find(|rule| leads_on(rule) || rule.set.is_match(directory));
+        last_match.is_some_and(|rule| rule.includes)
     }
 
     /// The directories where a search has to start. None is below another.
-    pub(crate) fn heads(&self) -> Vec<&[String]> {
+    pub(crate) fn search_roots(&self) -> Vec<&[String]> {
         self.heads.iter().map(Vec::as_slice).collect()
     }
 
@@ -130,12 +136,12 @@ impl Globs {
     }
 }
 
-pub(super) fn head(pattern: &str) -> Vec<String> {
+pub(super) fn literal_prefix(pattern: &str) -> Vec<String> {
     let parts = pattern.split('/').filter(|part| !matches!(*part, "" | "."));
     parts.take_while(|part| !part.contains(['*', '?', '[', '{', '\\'])).map(str::to_owned).collect()
 }
 
-fn set(base: &Path, pattern: &str) -> Result<GlobSet, Error> {
+fn compile_glob_set(base: &Path, pattern: &str) -> Result<GlobSet, Error> {
     let bad =
         |error: globset::Error| Error::BadPattern { pattern: pattern.to_owned(), why: error.to_string() };
     let parts: Vec<_> = pattern.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
@@ -153,7 +159,7 @@ fn set(base: &Path, pattern: &str) -> Result<GlobSet, Error> {
 }
 
 /// The lines without blank lines and comments. The flag says whether a line includes or excludes.
-pub(crate) fn lines(text: &str) -> impl Iterator<Item = (bool, &str)> {
+pub(crate) fn pattern_lines(text: &str) -> impl Iterator<Item = (bool, &str)> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| match line.strip_prefix('!') {
         Some(rest) => (false, rest.trim_start()),
@@ -166,7 +172,7 @@ mod tests {
     use super::*;
 
     fn globs(text: &str) -> Result<Globs, Error> {
-        Globs::new(lines(text))
+        Globs::new(pattern_lines(text))
     }
 
     #[test]
@@ -209,9 +215,9 @@ mod tests {
     #[test]
     fn a_search_begins_where_patterns_do() -> Result<(), Error> {
         let found = globs("a/b/*.x\na\nc/d\n!e")?;
-        assert_eq!(found.heads(), [&["a".to_owned()][..], &["c".to_owned(), "d".to_owned()]]);
-        assert!(found.may_be_below(Path::new("c")) && found.may_be_below(Path::new("a/any")));
-        assert!(!found.may_be_below(Path::new("e")) && !found.may_be_below(Path::new("c/x")));
+        assert_eq!(found.search_roots(), [&["a".to_owned()][..], &["c".to_owned(), "d".to_owned()]]);
+        assert!(found.may_match_below(Path::new("c")) && found.may_match_below(Path::new("a/any")));
+        assert!(!found.may_match_below(Path::new("e")) && !found.may_match_below(Path::new("c/x")));
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 use super::Error;
 
 /// Directories of a container that belong to the kernel or to the node.
-const NOT_OF_JOB: [&str; 6] = ["/proc", "/sys", "/dev", "/troupe", "/troupe-init", "/troupe-objects"];
+const SYSTEM_DIRECTORIES: [&str; 6] = ["/proc", "/sys", "/dev", "/troupe", "/troupe-init", "/troupe-objects"];
 
 /// A directory of this machine that the job sees.
 #[derive(Debug, Clone)]
@@ -22,7 +22,7 @@ pub struct Layout {
     pub temp: Shared,
     /// The event's payload as the job sees it. Workflows upload it for those that follow them.
     pub event: PathBuf,
-    /// The home directory in the job's container. None if no container is at hand.
+    /// The home directory in the job's container. None if the job has no container.
     pub home: Option<PathBuf>,
 }
 
@@ -30,7 +30,7 @@ impl Layout {
     /// Whether one of these lines names a path that only the job's container has.
     #[must_use]
     pub fn needs_container(&self, paths: &str) -> bool {
-        super::globs::lines(paths).any(|(_, line)| self.split_shared(line).is_none())
+        super::globs::pattern_lines(paths).any(|(_, line)| self.split_shared(line).is_none())
     }
 
     /// The absolute path of a directory to download into.
@@ -66,8 +66,8 @@ impl Layout {
         };
         let (base, rest) = line.strip_prefix('~').map_or((Path::new("/"), line), |rest| (home, rest));
         let rest = rest.trim_start_matches('/');
-        let head = base.join(super::globs::head(rest).join("/"));
-        if self.shared(&head).is_none() && !self.is_of_container(&head) {
+        let head = base.join(super::globs::literal_prefix(rest).join("/"));
+        if self.shared(&head).is_none() && !self.is_container_path(&head) {
             return bad("name a directory of the job, not /, /proc, /sys, /dev or /troupe");
         }
         Ok((base, rest))
@@ -83,9 +83,9 @@ impl Layout {
     }
 
     /// Whether an absolute path may be taken from the container.
-    pub(super) fn is_of_container(&self, path: &Path) -> bool {
+    pub(super) fn is_container_path(&self, path: &Path) -> bool {
         let is_plain = path.parent().is_some() && path.components().all(|part| part != Component::ParentDir);
-        let is_of_job = path == self.event || !NOT_OF_JOB.iter().any(|other| path.starts_with(other));
+        let is_of_job = path == self.event || !SYSTEM_DIRECTORIES.iter().any(|other| path.starts_with(other));
         is_plain && is_of_job && self.shared(path).is_none()
     }
 }

@@ -22,7 +22,7 @@ const HEADER_BYTES: u64 = 8;
 pub(super) const BLOCK_BYTES: u64 = 1 << 20;
 const PAGE_FILES: usize = 1000;
 /// Digests do not compress, so a higher level gains little.
-const LEVEL: i32 = 1;
+const ZSTD_LEVEL: i32 = 1;
 
 /// A file of an artifact.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Encoder {
     fn end_page(&mut self) -> io::Result<()> {
         if !self.page.is_empty() {
             self.pages
-                .push((get_path(&mut &self.page[..])?, zstd::bulk::compress(&self.page, LEVEL)?.into()));
+                .push((get_path(&mut &self.page[..])?, zstd::bulk::compress(&self.page, ZSTD_LEVEL)?.into()));
             self.page.clear();
         }
         Ok(())
@@ -90,7 +90,7 @@ impl Encoder {
             index.put_u32_le(page.len() as u32);
             put_path(&mut index, first);
         }
-        let index = zstd::bulk::compress(&index, LEVEL)?;
+        let index = zstd::bulk::compress(&index, ZSTD_LEVEL)?;
         to.write_all(&[&MAGIC[..], &(index.len() as u32).to_le_bytes(), &index].concat())?;
         self.pages.iter().try_for_each(|(_, page)| to.write_all(page))
     }
@@ -98,7 +98,7 @@ impl Encoder {
 
 impl Index {
     /// Where the index is in a manifest that starts with these bytes.
-    pub(super) fn place(start: &[u8]) -> io::Result<Range<u64>> {
+    pub(super) fn byte_range(start: &[u8]) -> io::Result<Range<u64>> {
         let unknown = || io::Error::other("the artifact was stored by a later release");
         let length = start.strip_prefix(MAGIC).ok_or_else(unknown)?.try_get_u32_le()?;
         Ok(HEADER_BYTES..HEADER_BYTES + u64::from(length))

@@ -6,6 +6,7 @@ pub mod catalog;
 mod extract;
 mod from_zip;
 pub(crate) mod globs;
+mod job_files;
 mod layout;
 mod manifest;
 pub mod named;
@@ -15,10 +16,9 @@ mod read;
 pub mod remembered;
 mod search;
 mod selection;
-mod stage;
+mod staging;
 pub(crate) mod threads;
 mod to_zip;
-mod view;
 
 use std::io;
 use std::path::Path;
@@ -26,6 +26,7 @@ use std::path::Path;
 pub use extract::write_file;
 pub use from_zip::pack_zip;
 pub use globs::PatternBudget;
+pub use job_files::View;
 pub use layout::{Layout, Shared};
 pub use manifest::Entry;
 pub use pack::Watcher;
@@ -33,9 +34,8 @@ pub use pattern::NamePattern;
 pub use read::{Contents, Cutter, Reader};
 pub use remembered::{FILE as REMEMBERED, remember, remembered};
 pub use selection::Selection;
-pub use stage::{Stage, Take};
+pub use staging::{Stage, Take};
 pub use to_zip::{next_in_zip, zip_of};
-pub use view::View;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -113,7 +113,7 @@ pub fn check(patterns: &[String]) -> Result<(), Error> {
 
 /// What is wrong with a path, if anything. It must stay in its directory, also when
 /// percent-encoded characters are decoded.
-fn refused(name: &str) -> Option<&'static str> {
+fn path_problem(name: &str) -> Option<&'static str> {
     let decoded = name.to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/").replace("%5c", "\\");
     if name.len() > MAX_PATH_BYTES {
         return Some("the path has more than 1024 bytes");
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn directories_outside_of_all_patterns_are_not_entered() -> Result<(), Box<dyn std::error::Error>> {
-        let wanted = |pattern: &str| globs::Globs::new(globs::lines(pattern));
+        let wanted = |pattern: &str| globs::Globs::new(globs::pattern_lines(pattern));
         for (pattern, directory, enters) in [
             ("out", "out", true),
             ("out", "out/sub/deeper", true),
@@ -269,7 +269,11 @@ mod tests {
             ("**/x", "any/where", true),
             ("{a,b}/x", "a", true),
         ] {
-            assert_eq!(wanted(pattern)?.enters(Path::new(directory)), enters, "{pattern} {directory}");
+            assert_eq!(
+                wanted(pattern)?.should_descend(Path::new(directory)),
+                enters,
+                "{pattern} {directory}"
+            );
         }
         Ok(())
     }

@@ -5,13 +5,13 @@
 
 use std::path::PathBuf;
 
-use super::globs::{Globs, lines};
-use super::search::{Found, Skip, search};
-use super::{Error, Limits, Selection, View, bad_name, refused};
+use super::globs::{Globs, pattern_lines};
+use super::search::{MatchedFile, Skip, search};
+use super::{Error, Limits, Selection, View, bad_name, path_problem};
 
 const MAX_NAME_BYTES: usize = 255;
 /// Characters that some file systems do not allow in a name.
-const NOT_ALLOWED: [char; 7] = ['"', ':', '<', '>', '|', '*', '?'];
+const FORBIDDEN_CHARS: [char; 7] = ['"', ':', '<', '>', '|', '*', '?'];
 
 /// The artifact that contains the step summaries. Nobody can upload or download an artifact with this name.
 pub const SUMMARY: &str = ".summary";
@@ -27,13 +27,13 @@ pub fn check_name(name: &str) -> Result<(), Error> {
     if name.len() > MAX_NAME_BYTES {
         return bad("the name has more than 255 bytes");
     }
-    if name.contains(NOT_ALLOWED) || name.contains(['/', '\\']) {
+    if name.contains(FORBIDDEN_CHARS) || name.contains(['/', '\\']) {
         return bad("a name has none of \" : < > | * ? / \\");
     }
     if name.eq_ignore_ascii_case(SUMMARY) {
         return bad("this name is reserved for step summaries");
     }
-    match refused(name) {
+    match path_problem(name) {
         Some(why) => bad(why),
         None => Ok(()),
     }
@@ -41,10 +41,10 @@ pub fn check_name(name: &str) -> Result<(), Error> {
 
 /// Checks the path of a file in a named artifact.
 pub(super) fn check_path(path: &str) -> Result<(), Error> {
-    let why = if path.contains(NOT_ALLOWED) {
+    let why = if path.contains(FORBIDDEN_CHARS) {
         Some("a path must not contain \" : < > | * ?")
     } else {
-        refused(path)
+        path_problem(path)
     };
     why.map_or(Ok(()), |why| Err(bad_name(path, why)))
 }
@@ -52,14 +52,15 @@ pub(super) fn check_path(path: &str) -> Result<(), Error> {
 /// Selects files by globs, one per line; `!` excludes. Their paths in the artifact are relative to the common
 /// parent directory of all search paths, as on GitHub. `hidden` includes names with a leading dot.
 pub fn select(mut view: View, paths: &str, hidden: bool, limits: Limits) -> Result<Selection, Error> {
-    let split = |(chooses, line)| view.layout.split(line).map(|(base, rest)| (chooses, base, rest));
-    let globs = Globs::below(lines(paths).map(split).collect::<Result<Vec<_>, _>>()?)?;
-    if globs.heads().is_empty() {
+    let split = |(includes, line)| view.layout.split(line).map(|(base, rest)| (includes, base, rest));
+    let globs =
+        Globs::with_base_directories(pattern_lines(paths).map(split).collect::<Result<Vec<_>, _>>()?)?;
+    if globs.search_roots().is_empty() {
         return Err(Error::BadPath { path: paths.chars().take(200).collect(), why: "no path is named" });
     }
     let (found, left_out) =
         search(&mut view, &globs, if hidden { Skip::Nothing } else { Skip::Hidden }, limits)?;
-    let top = top(&globs.heads(), &found);
+    let top = common_root(&globs.search_roots(), &found);
     let files = found.into_iter().map(|file| {
         let path = file.path.strip_prefix(&top).unwrap_or(&file.path);
         let path = path.to_str().ok_or_else(|| bad_name(&path.to_string_lossy(), "the path is not UTF-8"))?;
@@ -70,7 +71,7 @@ pub fn select(mut view: View, paths: &str, hidden: bool, limits: Limits) -> Resu
 }
 
 /// The directory to which the paths in the artifact are relative.
-fn top(heads: &[&[String]], files: &[Found]) -> PathBuf {
+fn common_root(heads: &[&[String]], files: &[MatchedFile]) -> PathBuf {
     let common = heads.iter().copied().reduce(|a, b| {
         let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
         &a[..same]

@@ -12,7 +12,7 @@ use super::{Error, Limits, io_error};
 use crate::blobs::{Blobs, Put};
 
 /// zstd's default.
-const LEVEL: i32 = 3;
+const ZSTD_LEVEL: i32 = 3;
 const READ_BYTES: usize = 256 * 1024;
 /// After a block that did not compress, only this much of the next is tried first.
 const SAMPLE_BYTES: usize = 16 * 1024;
@@ -24,7 +24,7 @@ pub type Watcher = Box<dyn Fn(u64) -> io::Result<()> + Send>;
 pub(super) struct Packer<'a> {
     blobs: &'a Blobs,
     limits: Limits,
-    data: WriteBehind<Blocks>,
+    data: WriteBehind<BlockWriter>,
     manifest: Encoder,
     bytes: u64,
     buffer: Vec<u8>,
@@ -32,8 +32,8 @@ pub(super) struct Packer<'a> {
 
 impl<'a> Packer<'a> {
     pub(super) fn new(blobs: &'a Blobs, limits: Limits, watcher: Watcher) -> Result<Self, Error> {
-        let data = Blocks::new(blobs, watcher).and_then(|to| WriteBehind::new(to, BLOCK_BYTES as usize));
-        let data = data.map_err(not_stored)?;
+        let data = BlockWriter::new(blobs, watcher).and_then(|to| WriteBehind::new(to, BLOCK_BYTES as usize));
+        let data = data.map_err(store_error)?;
         Ok(Self { blobs, limits, data, manifest: Encoder::default(), bytes: 0, buffer: vec![0; READ_BYTES] })
     }
 
@@ -55,11 +55,11 @@ impl<'a> Packer<'a> {
             }
             digest.update(&self.buffer[..read]);
             crc.update(&self.buffer[..read]);
-            self.data.write_all(&self.buffer[..read]).map_err(not_stored)?;
+            self.data.write_all(&self.buffer[..read]).map_err(store_error)?;
         }
         let (size, digest, crc) = (self.bytes - position, digest.finalize().into(), crc.finalize());
         let file = Entry { path: path.to_owned(), size, mode: mode & 0o777, digest, crc, position };
-        self.manifest.add(&file).map_err(not_stored)
+        self.manifest.add(&file).map_err(store_error)
     }
 
     pub(super) fn finish(self) -> Result<Pack, Error> {
@@ -70,16 +70,16 @@ impl<'a> Packer<'a> {
             self.manifest.finish(&blocks.lengths, &mut manifest)?;
             Ok(Pack { manifest: manifest.finish()?, data, files, bytes: self.bytes })
         };
-        store().map_err(not_stored)
+        store().map_err(store_error)
     }
 }
 
-fn not_stored(source: io::Error) -> Error {
+fn store_error(source: io::Error) -> Error {
     io_error("the artifact", "store", source)
 }
 
 /// Stores each write as one block.
-struct Blocks {
+struct BlockWriter {
     put: Put,
     watcher: Watcher,
     compressor: Compressor<'static>,
@@ -88,10 +88,10 @@ struct Blocks {
     stored: u64,
 }
 
-impl Blocks {
+impl BlockWriter {
     fn new(blobs: &Blobs, watcher: Watcher) -> io::Result<Self> {
         let compressed = Vec::with_capacity(zstd::zstd_safe::compress_bound(BLOCK_BYTES as usize));
-        let (put, compressor) = (blobs.begin()?, Compressor::new(LEVEL)?);
+        let (put, compressor) = (blobs.begin()?, Compressor::new(ZSTD_LEVEL)?);
         Ok(Self { put, watcher, compressor, compressed, lengths: Vec::new(), stored: 0 })
     }
 
@@ -100,7 +100,7 @@ impl Blocks {
     }
 }
 
-impl Write for Blocks {
+impl Write for BlockWriter {
     fn write(&mut self, block: &[u8]) -> io::Result<usize> {
         let is_promising = self.lengths.last() != Some(&(BLOCK_BYTES as u32))
             || self.shrinks(&block[block.len().saturating_sub(SAMPLE_BYTES)..])?;

@@ -9,7 +9,7 @@ pub struct NamePattern {
     regex: Regex,
     is_negated: bool,
     /// Wildcards do not match a dot at the start.
-    names_dot: bool,
+    matches_leading_dot: bool,
 }
 
 impl NamePattern {
@@ -22,18 +22,18 @@ impl NamePattern {
         let is_negated = (pattern.len() - glob.len()) % 2 == 1;
         // Names have no directories.
         let glob = glob.trim_start_matches("**/");
-        let regex = Regex::new(&format!("^(?:{})$", translate(glob).map_err(|why| bad(why.to_owned()))?));
+        let regex = Regex::new(&format!("^(?:{})$", glob_to_regex(glob).map_err(|why| bad(why.to_owned()))?));
         let regex = regex.map_err(|_| bad("a bracket is not closed, or a range is wrong".to_owned()))?;
-        Ok(Self { regex, is_negated, names_dot: glob.starts_with('.') })
+        Ok(Self { regex, is_negated, matches_leading_dot: glob.starts_with('.') })
     }
 
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
-        ((self.names_dot || !name.starts_with('.')) && self.regex.is_match(name)) != self.is_negated
+        ((self.matches_leading_dot || !name.starts_with('.')) && self.regex.is_match(name)) != self.is_negated
     }
 }
 
-fn translate(glob: &str) -> Result<String, &'static str> {
+fn glob_to_regex(glob: &str) -> Result<String, &'static str> {
     // For each open group: what separates its choices, what closes it, and how often it may repeat.
     let mut groups: Vec<(char, char, &str)> = Vec::new();
     let (mut regex, mut chars) = (String::new(), glob.chars().peekable());

@@ -13,7 +13,7 @@ use super::manifest::{BLOCK_BYTES, Entry, Index, decode_page, malformed};
 use crate::blobs::{self, ByteStream, Source, blocking};
 
 /// Pieces that are decompressed while the reader is busy.
-const AHEAD: usize = 3;
+const READ_AHEAD_PIECES: usize = 3;
 /// The mode of files that were stored without one.
 const DEFAULT_MODE: u32 = 0o644;
 
@@ -39,10 +39,10 @@ impl Contents {
 #[derive(Clone)]
 pub struct Reader {
     source: Arc<dyn Source>,
-    form: Arc<Form>,
+    form: Arc<StoredLayout>,
 }
 
-enum Form {
+enum StoredLayout {
     Packed(Manifest, Index),
     Loose(Vec<Entry>),
 }
@@ -68,8 +68,8 @@ impl Reader {
             Contents::Packed(pack) => {
                 let start = source.read_to_vec(pack.manifest, 0..blobs::BLOCK_BYTES).await?.into();
                 let manifest = Manifest { pack, start };
-                let index = manifest.read(&*source, Index::place(&manifest.start)?).await?;
-                Form::Packed(manifest, Index::decode(&index)?)
+                let index = manifest.read(&*source, Index::byte_range(&manifest.start)?).await?;
+                StoredLayout::Packed(manifest, Index::decode(&index)?)
             }
             Contents::Loose(files) => {
                 let entry = |Artifact { path, size, digest, .. }| Entry {
@@ -80,7 +80,7 @@ impl Reader {
                     crc: 0,
                     position: 0,
                 };
-                Form::Loose(files.into_iter().map(entry).collect())
+                StoredLayout::Loose(files.into_iter().map(entry).collect())
             }
         };
         Ok(Self { source, form: Arc::new(form) })
@@ -92,12 +92,12 @@ impl Reader {
         let (Self { source, form }, from) = (self.clone(), from.to_owned());
         Box::pin(async_stream::try_stream! {
             match &*form {
-                Form::Loose(files) => {
+                StoredLayout::Loose(files) => {
                     for file in files.iter().skip_while(|file| !from.is_empty() && file.path != from) {
                         yield file.clone();
                     }
                 }
-                Form::Packed(manifest, index) => {
+                StoredLayout::Packed(manifest, index) => {
                     let first = index.pages.partition_point(|(path, _)| *path <= from).saturating_sub(1);
                     for (_, place) in &index.pages[first..] {
                         let page = manifest.read(&*source, place.clone()).await?;
@@ -118,8 +118,10 @@ impl Reader {
     pub async fn read(&self, file: &Entry, range: Range<u64>) -> io::Result<ByteStream> {
         let at = |offset: u64| file.position + offset.min(file.size);
         match &*self.form {
-            Form::Loose(_) => self.source.read(Blob { digest: file.digest, size: file.size }, range).await,
-            Form::Packed(manifest, index) => {
+            StoredLayout::Loose(_) => {
+                self.source.read(Blob { digest: file.digest, size: file.size }, range).await
+            }
+            StoredLayout::Packed(manifest, index) => {
                 self.data(manifest.pack, index, at(range.start)..at(range.end)).await
             }
         }
@@ -127,7 +129,7 @@ impl Reader {
 
     /// The bytes of all files, in the order of [`Self::files`].
     pub(super) async fn read_all(&self) -> io::Result<ByteStream> {
-        if let Form::Packed(Manifest { pack, .. }, index) = &*self.form {
+        if let StoredLayout::Packed(Manifest { pack, .. }, index) = &*self.form {
             return self.data(*pack, index, 0..pack.bytes).await;
         }
         let reader = self.clone();
@@ -140,7 +142,7 @@ impl Reader {
 
     /// Computes the CRC-32 of files that were stored without one.
     pub(super) async fn with_crcs(self) -> io::Result<Self> {
-        let Form::Loose(files) = &*self.form else { return Ok(self) };
+        let StoredLayout::Loose(files) = &*self.form else { return Ok(self) };
         let mut files = files.clone();
         for file in &mut files {
             let (mut pieces, mut crc) = (self.read(file, 0..file.size).await?, crc32fast::Hasher::new());
@@ -149,7 +151,7 @@ impl Reader {
             }
             file.crc = crc.finalize();
         }
-        Ok(Self { form: Arc::new(Form::Loose(files)), ..self })
+        Ok(Self { form: Arc::new(StoredLayout::Loose(files)), ..self })
     }
 
     /// Streams a range of the data as it was before compression.
@@ -165,7 +167,7 @@ impl Reader {
                 let (mut start, end) = (block * BLOCK_BYTES, pack.bytes.min((block + 1) * BLOCK_BYTES));
                 let length = bounds[1] - bounds[0];
                 if start + length < end {
-                    yield Piece { stored: stored.exactly(length).await?, start, size: (end - start) as usize };
+                    yield Piece { stored: stored.read_exact(length).await?, start, size: (end - start) as usize };
                     continue;
                 }
                 while start < end {
@@ -176,7 +178,9 @@ impl Reader {
                 }
             }
         });
-        let parts = pieces.map_ok(move |piece| piece.part(wanted.clone())).try_buffered(AHEAD);
+        let parts = pieces
+            .map_ok(move |piece| piece.decompress_range(wanted.clone()))
+            .try_buffered(READ_AHEAD_PIECES);
         Ok(parts.try_filter(|part| std::future::ready(!part.is_empty())).boxed())
     }
 }
@@ -190,7 +194,7 @@ struct Piece {
 }
 
 impl Piece {
-    async fn part(self, wanted: Range<u64>) -> io::Result<Bytes> {
+    async fn decompress_range(self, wanted: Range<u64>) -> io::Result<Bytes> {
         let Self { stored, start, size } = self;
         let bytes = match stored.len() == size {
             true => stored,
@@ -223,7 +227,7 @@ impl Cutter {
         Ok(self.rest.split_to(length.min(self.rest.len() as u64) as usize))
     }
 
-    pub(super) async fn exactly(&mut self, length: u64) -> io::Result<Bytes> {
+    pub(super) async fn read_exact(&mut self, length: u64) -> io::Result<Bytes> {
         let mut all = Vec::with_capacity(length as usize);
         while (all.len() as u64) < length {
             all.extend_from_slice(&self.at_most(length - all.len() as u64).await?);

@@ -14,10 +14,10 @@ use super::Error;
 /// The file's name in the attempt's directory, where the job cannot write.
 pub const FILE: &str = "uploaded";
 
-pub fn remember(attempt: &Path, kept: &[Artifact]) -> Result<(), Error> {
+pub fn remember(attempt: &Path, uploads: &[Artifact]) -> Result<(), Error> {
     let path = attempt.join(FILE);
     let io = |source| Error::Io { path: path.display().to_string(), action: "write", source };
-    let lines: String = kept.iter().map(|artifact| hex::encode(artifact.digest) + "\n").collect();
+    let lines: String = uploads.iter().map(|artifact| hex::encode(artifact.digest) + "\n").collect();
     let mut file = fs::OpenOptions::new().append(true).create(true).open(&path).map_err(io)?;
     file.write_all(lines.as_bytes()).map_err(io)?;
     file.sync_data().map_err(io)
@@ -57,9 +57,9 @@ mod tests {
         fs::create_dir_all(dir.path().join("a"))?;
         fs::create_dir_all(dir.path().join("b"))?;
         fs::write(dir.path().join("stray"), "")?;
-        let kept = |n| Artifact { name: "x".to_owned(), path: "y".to_owned(), size: 1, digest: [n; 32] };
-        remember(&dir.path().join("a"), &[kept(1), kept(2)])?;
-        remember(&dir.path().join("a"), &[kept(3)])?;
+        let uploads = |n| Artifact { name: "x".to_owned(), path: "y".to_owned(), size: 1, digest: [n; 32] };
+        remember(&dir.path().join("a"), &[uploads(1), uploads(2)])?;
+        remember(&dir.path().join("a"), &[uploads(3)])?;
         fs::OpenOptions::new().append(true).open(dir.path().join("a").join(FILE))?.write_all(b"0404")?;
         assert_eq!(remembered(dir.path())?, BTreeSet::from([[1; 32], [2; 32], [3; 32]]));
         Ok(())

@@ -7,8 +7,8 @@ use domain::{Artifact, Blob, Pack};
 
 use super::globs::Globs;
 use super::pack::{Packer, Watcher};
-use super::search::{Found, LeftOut, Skip, search};
-use super::{Error, Limits, View, bad_name, io_error, refused};
+use super::search::{MatchedFile, Skip, SkippedPaths, search};
+use super::{Error, Limits, View, bad_name, io_error, path_problem};
 use crate::blobs::Blobs;
 
 /// Limits for the loose files of an attempt, because its report is one command. The list counts names and
@@ -20,9 +20,9 @@ pub(super) const ENTRY_BYTES: usize = 56;
 pub struct Selection {
     view: View,
     limits: Limits,
-    /// With their paths in the artifact, in that order.
-    pub(super) files: Vec<(String, Found)>,
-    /// Name what was left out, and why.
+    /// The files, sorted by their paths in the artifact.
+    pub(super) files: Vec<(String, MatchedFile)>,
+    /// Which paths were skipped, and why.
     pub warnings: Vec<String>,
 }
 
@@ -30,8 +30,8 @@ impl Selection {
     pub(super) fn new(
         view: View,
         limits: Limits,
-        mut files: Vec<(String, Found)>,
-        left_out: LeftOut,
+        mut files: Vec<(String, MatchedFile)>,
+        left_out: SkippedPaths,
     ) -> Self {
         files.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         Self { view, limits, files, warnings: left_out.warnings() }
@@ -40,15 +40,16 @@ impl Selection {
     /// Selects the files of `x-troupe.artifacts`. They keep their paths in the workspace.
     pub fn of_patterns(mut view: View, patterns: &[String], limits: Limits) -> Result<Self, Error> {
         let workspace = view.layout.workspace.in_job.clone();
-        let globs =
-            Globs::below(patterns.iter().map(|pattern| (true, workspace.as_path(), pattern.as_str())))?;
+        let globs = Globs::with_base_directories(
+            patterns.iter().map(|pattern| (true, workspace.as_path(), pattern.as_str())),
+        )?;
         let ((found, mut left_out), mut files) = (search(&mut view, &globs, Skip::Git, limits)?, Vec::new());
         for file in found {
             let Some(path) = file.path.strip_prefix(&workspace).ok().and_then(Path::to_str) else {
                 left_out.add(&view, &file.path, "the path is not UTF-8");
                 continue;
             };
-            if let Some(why) = refused(path) {
+            if let Some(why) = path_problem(path) {
                 return Err(bad_name(path, why));
             }
             files.push((path.to_owned(), file));
@@ -96,7 +97,7 @@ impl Selection {
         {
             return Err(Error::TooManyLoose);
         }
-        let store = |(path, file): &(String, Found)| {
+        let store = |(path, file): &(String, MatchedFile)| {
             let Blob { size, digest } =
                 blobs.put(self.open(file)?).map_err(|e| io_error(path, "store", e))?;
             Ok(Artifact { name: name.to_owned(), path: path.clone(), size, digest })
@@ -105,7 +106,7 @@ impl Selection {
     }
 
     /// A file that still grows is read up to the size that it had in the search.
-    fn open(&self, file: &Found) -> Result<impl Read, Error> {
+    fn open(&self, file: &MatchedFile) -> Result<impl Read, Error> {
         let opened = self.view.open_file(file.real.as_ref().unwrap_or(&file.path));
         Ok(opened.map_err(|e| io_error(&file.path, "open", e))?.take(file.size))
     }

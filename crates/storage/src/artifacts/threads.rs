@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::thread::{Builder, JoinHandle, Scope};
 
 /// Chunks that may wait between two threads.
-const WAITING: usize = 2;
+const QUEUED_CHUNKS: usize = 2;
 
 /// Passes on chunks of exactly one size. Only the last can be shorter.
 pub(crate) struct WriteBehind<W> {
@@ -24,7 +24,7 @@ struct Worker<W> {
 
 impl<W: Write + Send + 'static> WriteBehind<W> {
     pub(crate) fn new(mut to: W, chunk_bytes: usize) -> io::Result<Self> {
-        let ((chunks, waiting), (written, spare)) = (sync_channel::<Vec<u8>>(WAITING), channel());
+        let ((chunks, waiting), (written, spare)) = (sync_channel::<Vec<u8>>(QUEUED_CHUNKS), channel());
         let thread = Builder::new().name("write-behind".to_owned()).spawn(move || {
             for mut chunk in waiting {
                 to.write_all(&chunk)?;
@@ -40,11 +40,11 @@ impl<W: Write + Send + 'static> WriteBehind<W> {
 impl<W> WriteBehind<W> {
     /// Waits until everything is written.
     pub(crate) fn finish(mut self) -> io::Result<W> {
-        self.pass_on()?;
+        self.send_chunk()?;
         self.join()
     }
 
-    fn pass_on(&mut self) -> io::Result<()> {
+    fn send_chunk(&mut self) -> io::Result<()> {
         let chunk = std::mem::replace(&mut self.chunk, self.spare.try_recv().unwrap_or_default());
         match &self.worker {
             Some(worker) if worker.chunks.send(chunk).is_ok() => Ok(()),
@@ -62,7 +62,7 @@ impl<W> WriteBehind<W> {
 impl<W> Write for WriteBehind<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.chunk.len() == self.chunk_bytes {
-            self.pass_on()?;
+            self.send_chunk()?;
         }
         let room = self.chunk_bytes - self.chunk.len();
         let part = &bytes[..bytes.len().min(room)];
@@ -95,7 +95,7 @@ impl ReadAhead {
         mut from: impl Read + Send + 'a,
         chunk_bytes: usize,
     ) -> io::Result<Self> {
-        let ((read, chunks), (used, spare)) = (sync_channel(WAITING), channel::<Vec<u8>>());
+        let ((read, chunks), (used, spare)) = (sync_channel(QUEUED_CHUNKS), channel::<Vec<u8>>());
         Builder::new().name("read-ahead".to_owned()).spawn_scoped(scope, move || {
             loop {
                 let mut chunk = spare.try_recv().unwrap_or_default();

@@ -21,7 +21,7 @@ const END_64: &[u8; 4] = b"PK\x06\x06";
 const LOCATOR_64: &[u8; 4] = b"PK\x06\x07";
 const FILE_HEADER_BYTES: u64 = 30;
 /// In a field of 4 bytes: the value is in the zip64 field.
-const LARGE: u64 = u32::MAX as u64;
+const ZIP64_MARKER: u64 = u32::MAX as u64;
 const VERSION: u16 = 20;
 const VERSION_64: u16 = 45;
 const MADE_ON_UNIX: u16 = (3 << 8) | VERSION_64;
@@ -80,15 +80,15 @@ impl Reader {
 /// Reads the path and size of the next file in a zip that [`zip_of`] made. Its bytes follow. None if no such
 /// file comes next.
 pub async fn next_in_zip(zip: &mut Cutter) -> io::Result<Option<(String, u64)>> {
-    let header = zip.exactly(FILE_HEADER_BYTES).await?;
+    let header = zip.read_exact(FILE_HEADER_BYTES).await?;
     if !header.starts_with(FILE) {
         return Ok(None);
     }
     let mut lengths = &header[22..];
     let size = u64::from(lengths.get_u32_le());
-    let path = zip.exactly(lengths.get_u16_le().into()).await?;
-    let extra = zip.exactly(lengths.get_u16_le().into()).await?;
-    let size = if size == LARGE { extra.get(4..).unwrap_or_default().try_get_u64_le()? } else { size };
+    let path = zip.read_exact(lengths.get_u16_le().into()).await?;
+    let extra = zip.read_exact(lengths.get_u16_le().into()).await?;
+    let size = if size == ZIP64_MARKER { extra.get(4..).unwrap_or_default().try_get_u64_le()? } else { size };
     Ok(Some((String::from_utf8_lossy(&path).into_owned(), size)))
 }
 
@@ -103,7 +103,7 @@ fn file_header(file: &Entry) -> Vec<u8> {
 /// Has all the values if one of them is large. Otherwise empty.
 fn zip64_field(values: &[u64]) -> Vec<u8> {
     let mut field = Vec::new();
-    if values.iter().any(|value| *value >= LARGE) {
+    if values.iter().any(|value| *value >= ZIP64_MARKER) {
         field.put_u16_le(1);
         field.put_u16_le(size_of_val(values) as u16);
         values.iter().for_each(|value| field.put_u64_le(*value));
@@ -113,7 +113,7 @@ fn zip64_field(values: &[u64]) -> Vec<u8> {
 
 /// The fields that a file's header shares with its entry in the directory.
 fn put_description(out: &mut impl BufMut, file: &Entry, extra: &[u8]) {
-    let (version, size) = if extra.is_empty() { (VERSION, file.size) } else { (VERSION_64, LARGE) };
+    let (version, size) = if extra.is_empty() { (VERSION, file.size) } else { (VERSION_64, ZIP64_MARKER) };
     out.put_u16_le(version);
     out.put_u16_le(UTF8_NAMES);
     // No compression, at midnight.
@@ -143,7 +143,7 @@ impl Directory {
         // No comment, first disk, no internal attributes.
         out.put_bytes(0, 6);
         out.put_u32_le((REGULAR_FILE | file.mode) << 16);
-        out.put_u32_le(if extra.is_empty() { self.offset } else { LARGE } as u32);
+        out.put_u32_le(if extra.is_empty() { self.offset } else { ZIP64_MARKER } as u32);
         out.put_slice(file.path.as_bytes());
         out.put_slice(&extra);
         self.entries += 1;
@@ -155,7 +155,7 @@ impl Directory {
     fn put_end(self, out: &mut BytesMut) {
         let Self { entries, bytes, offset } = self;
         let few = u16::try_from(entries).unwrap_or(u16::MAX);
-        if few == u16::MAX || offset + bytes >= LARGE {
+        if few == u16::MAX || offset + bytes >= ZIP64_MARKER {
             out.put_slice(END_64);
             // The length of the rest of this record.
             out.put_u64_le(44);
@@ -169,8 +169,8 @@ impl Directory {
         }
         out.put_slice(END);
         [0, 0, few, few].into_iter().for_each(|value| out.put_u16_le(value));
-        out.put_u32_le(bytes.min(LARGE) as u32);
-        out.put_u32_le(offset.min(LARGE) as u32);
+        out.put_u32_le(bytes.min(ZIP64_MARKER) as u32);
+        out.put_u32_le(offset.min(ZIP64_MARKER) as u32);
         out.put_u16_le(0);
     }
 }
@@ -185,7 +185,7 @@ mod tests {
     async fn sizes_and_offsets_over_4_gib_are_readable() -> io::Result<()> {
         let (mut zip, mut directory, mut end) =
             (tempfile::tempfile()?, Directory::default(), BytesMut::new());
-        let files = [("a", 5 << 30), ("b", LARGE), ("c", 0)];
+        let files = [("a", 5 << 30), ("b", ZIP64_MARKER), ("c", 0)];
         for (path, size) in files {
             let file =
                 Entry { path: path.to_owned(), size, mode: 0o644, digest: [0; 32], crc: 0, position: 0 };

@@ -1,8 +1,8 @@
 //! The blobs of a node: immutable bytes named by their SHA-256, in one directory.
 
-mod put;
+mod checksums;
 mod read;
-mod sums;
+mod write;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,9 +13,9 @@ use std::time::{Duration, SystemTime};
 
 use domain::{Blob, Digest};
 
-pub use put::Put;
+pub use checksums::{BLOCK_BYTES, Sums, damaged};
 pub use read::{ByteStream, Source, cut};
-pub use sums::{BLOCK_BYTES, Sums, damaged};
+pub use write::Put;
 
 /// Clones share the directory. Nothing else may write there.
 #[derive(Debug, Clone)]
@@ -24,13 +24,13 @@ pub struct Blobs {
     /// Bytes of the disk that must stay free.
     reserve: u64,
     /// Held while a blob is added or removed.
-    moving: Arc<Mutex<()>>,
+    directory_lock: Arc<Mutex<()>>,
 }
 
 impl Blobs {
     #[must_use]
     pub fn new(root: PathBuf) -> Self {
-        Self { root, reserve: 0, moving: Arc::default() }
+        Self { root, reserve: 0, directory_lock: Arc::default() }
     }
 
     /// Refuses blobs that would leave less than `reserve` bytes free on the disk.
@@ -70,7 +70,7 @@ impl Blobs {
         Err(io::Error::new(io::ErrorKind::StorageFull, why))
     }
 
-    /// Whether a blob is here and undamaged. Reads all of it, and restarts its age. Blocking.
+    /// Whether a blob is here and undamaged. Reads all of it, and updates its modification time. Blocking.
     pub fn has(&self, blob: Blob) -> io::Result<bool> {
         if !self.renew(&self.path(&blob.digest))? {
             return Ok(false);
@@ -82,7 +82,7 @@ impl Blobs {
         }
     }
 
-    /// Restarts the age of a blob. False if it is not here.
+    /// Updates a blob's modification time. False if the blob is missing.
     fn renew(&self, path: &std::path::Path) -> io::Result<bool> {
         let _moving = self.lock();
         match File::open(path) {
@@ -94,7 +94,7 @@ impl Blobs {
 
     /// Removes temporary files left by an earlier process. Call before anything is stored. Blocking.
     pub fn remove_temporaries(&self) -> io::Result<()> {
-        for entry in listed(&self.root)? {
+        for entry in read_dir_or_empty(&self.root)? {
             let entry = entry?;
             // Blobs are in subdirectories.
             if entry.file_type()?.is_file() {
@@ -107,12 +107,12 @@ impl Blobs {
     /// Blobs that were last stored more than `age` ago. Blocking.
     pub fn old(&self, age: Duration) -> io::Result<BTreeSet<[u8; 32]>> {
         let mut found = BTreeSet::new();
-        for directory in listed(&self.root)? {
+        for directory in read_dir_or_empty(&self.root)? {
             let directory = directory?;
             if !directory.file_type()?.is_dir() {
                 continue;
             }
-            for entry in listed(&directory.path())? {
+            for entry in read_dir_or_empty(&directory.path())? {
                 let entry = entry?;
                 let mut digest = [0; 32];
                 let named = entry.file_name().to_str().map(|name| hex::decode_to_slice(name, &mut digest));
@@ -139,12 +139,14 @@ impl Blobs {
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {
-        self.moving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.directory_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The entries of a directory. Empty if it does not exist.
-fn listed(directory: &std::path::Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
+fn read_dir_or_empty(
+    directory: &std::path::Path,
+) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
     match fs::read_dir(directory) {
         Ok(entries) => Ok(Some(entries).into_iter().flatten()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None.into_iter().flatten()),

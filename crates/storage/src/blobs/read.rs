@@ -12,16 +12,16 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 
-use super::sums::Summer;
+use super::checksums::ChecksumWriter;
 use super::{BLOCK_BYTES, Blobs, Sums, blocking, damaged};
 
 /// Blocks that are read at the same time, so that the disk works while the reader does.
-const AHEAD: usize = 3;
+const READ_AHEAD_BLOCKS: usize = 3;
 
 /// A stream of bytes. An error ends it and tells the reader that the data is incomplete.
 pub type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 
-/// Has blobs: the disk of one node, or the whole cluster.
+/// A source of blobs: one node's disk, or the whole cluster.
 pub trait Source: Send + Sync + 'static {
     /// Streams a range of a blob. The range is cut to the blob's size, and every byte is verified. The error has
     /// the kind `NotFound` if the blob is gone for good.
@@ -48,12 +48,12 @@ impl Source for Blobs {
             let file = blocking(move || File::open(path)).await?;
             let bytes = async_stream::try_stream! {
                 // Part of the stream, because it takes long if the checksums must be computed first.
-                let open = Arc::new(blocking(move || Open::new(file, blobs.sums(blob)?)).await?);
+                let open = Arc::new(blocking(move || OpenBlob::new(file, blobs.sums(blob)?)).await?);
                 let reads = open.sums.blocks_of(&range).map(move |block| {
                     let (open, range) = (Arc::clone(&open), range.clone());
                     blocking(move || open.read(&block, &range))
                 });
-                for await part in futures::stream::iter(reads).buffered(AHEAD) {
+                for await part in futures::stream::iter(reads).buffered(READ_AHEAD_BLOCKS) {
                     yield part?;
                 }
             };
@@ -77,29 +77,30 @@ impl Blobs {
         if let Some(sums) = Sums::of_small(blob).or_else(stored) {
             return Ok(sums);
         }
-        let (file, mut summer) = (File::open(self.path(&blob.digest))?, Summer::default());
-        io::copy(&mut BufReader::with_capacity(BLOCK_BYTES as usize, file), &mut summer)?;
-        let sums = summer.finish();
+        let (file, mut checksum_writer) = (File::open(self.path(&blob.digest))?, ChecksumWriter::default());
+        io::copy(&mut BufReader::with_capacity(BLOCK_BYTES as usize, file), &mut checksum_writer)?;
+        let sums = checksum_writer.finish();
         if sums.blob() != blob {
             return Err(damaged(blob));
         }
-        self.keep_sums(&sums);
+        self.store_checksums(&sums);
         Ok(sums)
     }
 
     /// Verifies all blocks. Blocking.
     pub(super) fn check(&self, blob: Blob) -> io::Result<()> {
-        let (open, all) = (Open::new(File::open(self.path(&blob.digest))?, self.sums(blob)?)?, 0..blob.size);
+        let (open, all) =
+            (OpenBlob::new(File::open(self.path(&blob.digest))?, self.sums(blob)?)?, 0..blob.size);
         open.sums.blocks_of(&all).try_for_each(|block| open.read(&block, &all).map(drop))
     }
 }
 
-struct Open {
+struct OpenBlob {
     file: File,
     sums: Sums,
 }
 
-impl Open {
+impl OpenBlob {
     fn new(file: File, sums: Sums) -> io::Result<Self> {
         let blob = sums.blob();
         if file.metadata()?.len() != blob.size {

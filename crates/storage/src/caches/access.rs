@@ -25,7 +25,7 @@ pub enum SaveDenied {
 pub struct CacheAccess {
     repo: RepoId,
     level: TrustLevel,
-    /// The level that its caches get. None until all nodes can read that.
+    /// The trust level stored with new caches. None until all nodes can read it.
     stored_level: Option<TrustLevel>,
     own_scope: String,
     /// The refs whose caches it may restore, nearest first.
@@ -43,14 +43,14 @@ impl CacheAccess {
         let save = match stated {
             Some(mode) if !mode.saves() => Err(SaveDenied::Mode(mode)),
             _ if own_scope.is_empty() => Err(SaveDenied::NoRef),
-            // As on GitHub. No higher level restores what it saves.
+            // As on GitHub. This is safe because runs of higher levels never restore these caches.
             Some(_) if level != TrustLevel::Fork && state.release >= Release::THIRD => Ok(()),
             _ if !level.allows(Resource::CacheWrites) => Err(SaveDenied::Level(level)),
             _ if event.kind == EventKind::WorkflowRun => Err(SaveDenied::WorkflowRun),
             _ => Ok(()),
         };
-        let most = if save.is_ok() { CacheMode::Write } else { CacheMode::Read };
-        let mode = stated.unwrap_or(most).within(most);
+        let limit = if save.is_ok() { CacheMode::Write } else { CacheMode::Read };
+        let mode = stated.unwrap_or(limit).within(limit);
         let default_ref = match &*event.verified {
             Some(verified) => &verified.default_ref,
             None => state.triggers.get(&repo).map_or("", |triggers| &triggers.git_ref),
@@ -66,13 +66,13 @@ impl CacheAccess {
         self.repo
     }
 
-    /// What the job may do in effect.
+    /// The effective cache mode.
     #[must_use]
     pub fn mode(&self) -> CacheMode {
         self.mode
     }
 
-    /// The ref under which it saves.
+    /// The ref under which the job saves caches.
     #[must_use]
     pub fn own_scope(&self) -> &str {
         &self.own_scope

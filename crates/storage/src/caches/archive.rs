@@ -15,9 +15,9 @@ use super::{CHUNK_BYTES, Error, Paths, Root, io_error};
 use crate::artifacts::threads::WriteBehind;
 
 /// zstd's compression level; GitHub uses the same.
-const LEVEL: i32 = 3;
+const ZSTD_LEVEL: i32 = 3;
 /// Maximum number of left-out files to name.
-const NAMED: usize = 10;
+const MAX_REPORTED_PATHS: usize = 10;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
@@ -43,7 +43,7 @@ pub struct Kept {
 impl Kept {
     fn leave_out(&mut self, path: &Path, why: &str) {
         self.left_out_count += 1;
-        if self.left_out.len() < NAMED {
+        if self.left_out.len() < MAX_REPORTED_PATHS {
             self.left_out.push(format!("{}: {why}", path.display()));
         }
     }
@@ -53,7 +53,7 @@ pub struct Archive<W: Write> {
     /// Reading, compressing and storing each have a thread.
     tar: Builder<WriteBehind<zstd::Encoder<'static, WriteBehind<W>>>>,
     limits: Limits,
-    kept: Kept,
+    summary: Kept,
 }
 
 impl<W: Write + Send + 'static> Archive<W> {
@@ -62,21 +62,22 @@ impl<W: Write + Send + 'static> Archive<W> {
     /// # Errors
     /// [`Error::Io`].
     pub fn new(to: W, limits: Limits) -> Result<Self, Error> {
-        let begin =
-            || WriteBehind::new(zstd::Encoder::new(WriteBehind::new(to, CHUNK_BYTES)?, LEVEL)?, CHUNK_BYTES);
+        let begin = || {
+            WriteBehind::new(zstd::Encoder::new(WriteBehind::new(to, CHUNK_BYTES)?, ZSTD_LEVEL)?, CHUNK_BYTES)
+        };
         let encoder = begin().map_err(io_error("begin to compress"))?;
-        Ok(Self { tar: Builder::new(encoder), limits, kept: Kept::default() })
+        Ok(Self { tar: Builder::new(encoder), limits, summary: Kept::default() })
     }
 
     pub fn finish(self) -> Result<(Kept, W), Error> {
         let finish = || self.tar.into_inner()?.finish()?.finish()?.finish();
-        Ok((self.kept, finish().map_err(io_error("write the archive"))?))
+        Ok((self.summary, finish().map_err(io_error("write the archive"))?))
     }
 
     /// Adds the selected files of the workspace.
     pub fn add_workspace(&mut self, workspace: &Path, paths: &Paths) -> Result<(), Error> {
         let globs = paths.globs(Root::Workspace);
-        if globs.heads().is_empty() {
+        if globs.search_roots().is_empty() {
             return Ok(());
         }
         let root = safe_fs::open_root(workspace).map_err(io_error("open the workspace"))?;
@@ -88,7 +89,7 @@ impl<W: Write + Send + 'static> Archive<W> {
                     if chosen {
                         self.add(&name, &mut header(EntryType::Directory, 0, 0o755, 0), io::empty())?;
                     }
-                    return Ok(globs.may_be_below(entry.path));
+                    return Ok(globs.may_match_below(entry.path));
                 }
                 _ if !chosen => {}
                 FileType::RegularFile => {
@@ -101,12 +102,12 @@ impl<W: Write + Send + 'static> Archive<W> {
                     let target = readlinkat(entry.directory, entry.name, Vec::new());
                     let target = target.map_err(|e| io_error("read a link")(e.into()))?;
                     let target = Path::new(std::ffi::OsStr::from_bytes(target.to_bytes())).to_owned();
-                    match stays(entry.path, &target) {
+                    match link_stays_inside(entry.path, &target) {
                         true => self.add_link(&name, EntryType::Symlink, &target)?,
-                        false => self.kept.leave_out(entry.path, "it is a link out of the workspace"),
+                        false => self.summary.leave_out(entry.path, "it is a link out of the workspace"),
                     }
                 }
-                _ => self.kept.leave_out(entry.path, "it is neither a file, a directory nor a link"),
+                _ => self.summary.leave_out(entry.path, "it is neither a file, a directory nor a link"),
             }
             Ok(false)
         })
@@ -141,7 +142,7 @@ impl<W: Write + Send + 'static> Archive<W> {
             }
             let name = Path::new(root.name()).join(&path);
             let kind = entry.header().entry_type();
-            let mut header = owned(entry.header(), kind).map_err(failed())?;
+            let mut header = sanitized_header(entry.header(), kind).map_err(failed())?;
             match kind {
                 EntryType::Directory => self.add(&name, &mut header, io::empty())?,
                 EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -160,10 +161,12 @@ impl<W: Write + Send + 'static> Archive<W> {
                         Some(target) => {
                             self.add_link(&name, EntryType::Link, &Path::new(root.name()).join(target))?;
                         }
-                        None => self.kept.leave_out(&path, "it is a link to a file that is not in the cache"),
+                        None => {
+                            self.summary.leave_out(&path, "it is a link to a file that is not in the cache")
+                        }
                     }
                 }
-                _ => self.kept.leave_out(&path, "it is neither a file, a directory nor a link"),
+                _ => self.summary.leave_out(&path, "it is neither a file, a directory nor a link"),
             }
         }
         Ok(())
@@ -173,7 +176,7 @@ impl<W: Write + Send + 'static> Archive<W> {
         use std::os::unix::fs::MetadataExt;
         let found = file.metadata().map_err(io_error("read a file's metadata"))?;
         if !found.is_file() {
-            self.kept.leave_out(name, "it is no longer a regular file");
+            self.summary.leave_out(name, "it is no longer a regular file");
             return Ok(());
         }
         let mtime = u64::try_from(found.mtime()).unwrap_or(0);
@@ -198,13 +201,13 @@ impl<W: Write + Send + 'static> Archive<W> {
     }
 
     fn count(&mut self, bytes: u64) -> Result<(), Error> {
-        self.kept.entries += 1;
-        self.kept.bytes = self.kept.bytes.saturating_add(bytes);
+        self.summary.entries += 1;
+        self.summary.bytes = self.summary.bytes.saturating_add(bytes);
         let Limits { entries, bytes, .. } = self.limits;
-        if self.kept.entries > entries {
+        if self.summary.entries > entries {
             return Err(Error::TooMuch { what: "the number of files", limit: entries });
         }
-        match self.kept.bytes > bytes {
+        match self.summary.bytes > bytes {
             true => Err(Error::TooMuch { what: "the number of bytes", limit: bytes }),
             false => Ok(()),
         }
@@ -223,7 +226,7 @@ fn header(kind: EntryType, size: u64, mode: u32, mtime: u64) -> Header {
 }
 
 /// Copies the mode without setuid, setgid and sticky bits, the owner and the time.
-fn owned(of: &Header, kind: EntryType) -> io::Result<Header> {
+fn sanitized_header(of: &Header, kind: EntryType) -> io::Result<Header> {
     let mut kept = header(kind, 0, of.mode()? & 0o777, of.mtime()?);
     kept.set_uid(of.uid()?);
     kept.set_gid(of.gid()?);
@@ -231,7 +234,7 @@ fn owned(of: &Header, kind: EntryType) -> io::Result<Header> {
 }
 
 /// Whether a link at `path` stays below the same root, judged by its target alone.
-pub(super) fn stays(path: &Path, target: &Path) -> bool {
+pub(super) fn link_stays_inside(path: &Path, target: &Path) -> bool {
     let mut depth = path.components().count() as i64 - 1;
     target.components().all(|part| {
         depth += match part {

@@ -16,7 +16,7 @@ use std::io;
 
 pub use archive::{Kept, Limits};
 pub use paths::{Paths, Root};
-pub use unpack::{Places, Unpacked, unpack};
+pub use unpack::{Places, UnpackSummary, unpack};
 
 #[cfg(test)]
 mod tests;

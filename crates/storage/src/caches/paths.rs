@@ -6,12 +6,12 @@ use std::path::Path;
 use sha2::{Digest, Sha256};
 
 use super::Error;
-use crate::artifacts::globs::{Globs, lines};
+use crate::artifacts::globs::{Globs, pattern_lines};
 
 /// Maximum size of the list.
 const MAX_BYTES: usize = 16 * 1024;
 /// Directories of a container with nothing to cache, or that do not belong to the job.
-const NOT_KEPT: [&str; 6] = ["proc", "sys", "dev", "troupe", "troupe-init", "troupe-objects"];
+const SYSTEM_DIRECTORIES: [&str; 6] = ["proc", "sys", "dev", "troupe", "troupe-init", "troupe-objects"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Root {
@@ -51,17 +51,17 @@ impl Paths {
     /// [`Error::BadPath`].
     pub fn parse(text: &str, workspace: &str) -> Result<Self, Error> {
         if text.len() > MAX_BYTES {
-            return Err(Error::BadPath { path: cut(text), why: "the list has more than 16384 bytes" });
+            return Err(Error::BadPath { path: excerpt(text), why: "the list has more than 16384 bytes" });
         }
         let mut found = [Vec::new(), Vec::new(), Vec::new()];
         let mut kept = Vec::new();
-        for (chooses, line) in lines(text) {
-            let (root, rest) = place(line, workspace)?;
-            found[root as usize].push((chooses, rest));
-            kept.push(format!("{}{line}", if chooses { "" } else { "!" }));
+        for (includes, line) in pattern_lines(text) {
+            let (root, rest) = split_root(line, workspace)?;
+            found[root as usize].push((includes, rest));
+            kept.push(format!("{}{line}", if includes { "" } else { "!" }));
         }
-        if !found.iter().flatten().any(|(chooses, _)| *chooses) {
-            return Err(Error::BadPath { path: cut(text), why: "no path is given" });
+        if !found.iter().flatten().any(|(includes, _)| *includes) {
+            return Err(Error::BadPath { path: excerpt(text), why: "no path is given" });
         }
         let [workspace, home, container] = found.map(Globs::new);
         let globs =
@@ -89,7 +89,7 @@ impl Paths {
     /// The directories where a search has to start, relative to `root`. Empty means `root` itself.
     #[must_use]
     pub fn heads(&self, root: Root) -> Vec<String> {
-        self.globs(root).heads().into_iter().map(|head| head.join("/")).collect()
+        self.globs(root).search_roots().into_iter().map(|head| head.join("/")).collect()
     }
 
     /// Whether these paths could have put an entry into an archive.
@@ -97,12 +97,12 @@ impl Paths {
     pub fn holds(&self, root: Root, path: &Path) -> bool {
         let globs = self.globs(root);
         // The parent directories of a selected file are stored with it.
-        globs.matches(path) || globs.may_be_below(path)
+        globs.matches(path) || globs.may_match_below(path)
     }
 }
 
-fn place<'a>(line: &'a str, workspace: &str) -> Result<(Root, &'a str), Error> {
-    let bad = |why| Error::BadPath { path: cut(line), why };
+fn split_root<'a>(line: &'a str, workspace: &str) -> Result<(Root, &'a str), Error> {
+    let bad = |why| Error::BadPath { path: excerpt(line), why };
     if line.contains(char::is_control) {
         return Err(bad("control characters are not allowed"));
     }
@@ -124,13 +124,13 @@ fn place<'a>(line: &'a str, workspace: &str) -> Result<(Root, &'a str), Error> {
     if first.is_empty() || first.contains(['*', '?', '[', '{', '\\']) {
         return Err(bad("cannot cache a whole file system: name a directory"));
     }
-    if NOT_KEPT.contains(&first) {
+    if SYSTEM_DIRECTORIES.contains(&first) {
         return Err(bad("this directory does not belong to the job"));
     }
     Ok((Root::Container, rest))
 }
 
-fn cut(text: &str) -> String {
+fn excerpt(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(200).collect()
 }
 

@@ -23,7 +23,7 @@ fn restore(
     limits: Limits,
     text: &str,
     into: &Path,
-) -> std::result::Result<(Unpacked, Vec<u8>), Error> {
+) -> std::result::Result<(UnpackSummary, Vec<u8>), Error> {
     let mut container = Vec::new();
     let places = Places { workspace: into, owner: None, home: "/home/me", container: &mut container };
     let done = unpack(archive, archive.len() as u64, &Paths::parse(text, "/workspace")?, limits, places)?;
@@ -147,7 +147,7 @@ fn name_of_megabytes_is_refused_before_it_is_read() -> Result {
 }
 
 /// An archive of one entry that is written without any checks.
-fn made(name: &str, kind: EntryType, link: &str, mode: u32) -> Result<Vec<u8>> {
+fn created(name: &str, kind: EntryType, link: &str, mode: u32) -> Result<Vec<u8>> {
     let mut tar = Builder::new(zstd::Encoder::new(Vec::new(), 1)?);
     let mut header = Header::new_gnu();
     header.as_gnu_mut().ok_or("not gnu")?.name[..name.len()].copy_from_slice(name.as_bytes());
@@ -182,7 +182,7 @@ fn unsafe_cache_entries_are_refused_by_name_and_nothing_is_written() -> Result {
         ("workspace/kept/x", EntryType::Regular, "", 0o4755, "privileges"),
         ("container/opt/x", EntryType::Regular, "", 0o2755, "privileges"),
     ] {
-        let archive = made(name, kind, link, mode)?;
+        let archive = created(name, kind, link, mode)?;
         let error = restore(&archive, LIMITS, "kept\n~/kept\n/opt", dir.path());
         let error = error.err().map(|e| e.to_string()).unwrap_or_default();
         assert!(
@@ -200,7 +200,7 @@ fn unsafe_cache_entries_are_refused_by_name_and_nothing_is_written() -> Result {
 fn nothing_is_written_through_a_link() -> Result {
     let (dir, outside) = (tempfile::tempdir()?, tempfile::tempdir()?);
     symlink(outside.path(), dir.path().join("kept"))?;
-    let archive = made("workspace/kept/x", EntryType::Regular, "", 0o644)?;
+    let archive = created("workspace/kept/x", EntryType::Regular, "", 0o644)?;
     assert!(matches!(restore(&archive, LIMITS, "kept", dir.path()), Err(Error::Io { .. })));
     assert_eq!(fs::read_dir(outside.path())?.count(), 0);
     Ok(())

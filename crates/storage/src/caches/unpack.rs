@@ -17,15 +17,15 @@ use rustix::fs::{
 use rustix::io::Errno;
 use tar::{Builder, Entry, EntryType};
 
-use super::archive::stays;
+use super::archive::link_stays_inside;
 use super::{CHUNK_BYTES, Error, Limits, Paths, Root, io_error};
 use crate::artifacts::threads::ReadAhead;
 
 /// The compression ratio is not checked for content below this size.
-const NO_BOMB: u64 = 256 << 20;
+const RATIO_CHECK_THRESHOLD_BYTES: u64 = 256 << 20;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Unpacked {
+pub struct UnpackSummary {
     /// Number of files, directories and links.
     pub entries: u64,
     /// Total size of the files.
@@ -55,8 +55,11 @@ pub fn unpack<W: Write>(
     paths: &Paths,
     limits: Limits,
     to: Places<'_, W>,
-) -> Result<Unpacked, Error> {
-    let limits = Limits { bytes: limits.bytes.min(NO_BOMB.max(size.saturating_mul(limits.ratio))), ..limits };
+) -> Result<UnpackSummary, Error> {
+    let limits = Limits {
+        bytes: limits.bytes.min(RATIO_CHECK_THRESHOLD_BYTES.max(size.saturating_mul(limits.ratio))),
+        ..limits
+    };
     std::thread::scope(|scope| {
         let decoder = zstd::Decoder::with_buffer(BufReader::with_capacity(CHUNK_BYTES, archive));
         let tar = decoder.and_then(|decoder| ReadAhead::new(scope, decoder, CHUNK_BYTES));
@@ -65,18 +68,20 @@ pub fn unpack<W: Write>(
 }
 
 /// Limits the headers of one entry, in bytes. The library reads a long name into memory, whatever its length.
-const MAX_HEADERS: u64 = 1024 * 1024;
+const MAX_HEADER_BYTES: u64 = 1024 * 1024;
 
 /// Fails when more is read than is allowed at the moment.
-struct Metered<'a, R> {
+struct LimitedReader<'a, R> {
     inner: R,
     allowed: &'a Cell<u64>,
 }
 
-impl<R: Read> Read for Metered<'_, R> {
+impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.allowed.get() == 0 {
-            return Err(io::Error::other(format!("an entry has more than {MAX_HEADERS} bytes of headers")));
+            return Err(io::Error::other(format!(
+                "an entry has more than {MAX_HEADER_BYTES} bytes of headers"
+            )));
         }
         let read = (&mut self.inner).take(self.allowed.get()).read(buffer)?;
         self.allowed.set(self.allowed.get() - read as u64);
@@ -89,20 +94,20 @@ fn unpack_tar<W: Write>(
     paths: &Paths,
     limits: Limits,
     to: Places<'_, W>,
-) -> Result<Unpacked, Error> {
+) -> Result<UnpackSummary, Error> {
     let failed = || io_error("read the archive");
     let workspace = safe_fs::open_root(to.workspace).map_err(io_error("open the workspace"))?;
     // Limits the total size including the headers between the entries.
     let bounded = tar.take(limits.bytes.saturating_add(limits.entries.saturating_mul(4096)));
-    let allowed = Cell::new(MAX_HEADERS);
-    let mut tar = tar::Archive::new(Metered { inner: bounded, allowed: &allowed });
+    let allowed = Cell::new(MAX_HEADER_BYTES);
+    let mut tar = tar::Archive::new(LimitedReader { inner: bounded, allowed: &allowed });
     let mut container = Builder::new(to.container);
-    let mut done = Unpacked::default();
+    let mut done = UnpackSummary::default();
     for entry in tar.entries().map_err(failed())? {
         let mut entry = entry.map_err(failed())?;
-        let (root, path) = place(&mut entry)?;
-        allowed.set(entry.size().saturating_add(MAX_HEADERS));
-        let bad = |why| Error::BadEntry { entry: shown(&path), why };
+        let (root, path) = validate_entry(&mut entry)?;
+        allowed.set(entry.size().saturating_add(MAX_HEADER_BYTES));
+        let bad = |why| Error::BadEntry { entry: display_path(&path), why };
         if !paths.holds(root, &path) {
             return Err(bad("is not among its paths"));
         }
@@ -123,8 +128,8 @@ fn unpack_tar<W: Write>(
                 }
             }
             Root::Home | Root::Container => {
-                let target = link_in(root, &entry, to.home).map_err(bad)?;
-                let name = in_container(root, &path, to.home);
+                let target = container_link_target(root, &entry, to.home).map_err(bad)?;
+                let name = container_path(root, &path, to.home);
                 let mut header = entry.header().clone();
                 match target {
                     None => container.append_data(&mut header, name, &mut entry).map_err(io)?,
@@ -139,9 +144,9 @@ fn unpack_tar<W: Write>(
 
 /// Returns where an entry belongs. Accepts only what [`super::archive`] writes. Extended headers are refused,
 /// because readers could disagree about the entry's name.
-fn place<R: Read>(entry: &mut Entry<'_, R>) -> Result<(Root, PathBuf), Error> {
+fn validate_entry<R: Read>(entry: &mut Entry<'_, R>) -> Result<(Root, PathBuf), Error> {
     let path = entry.path().map_err(io_error("read a name"))?.into_owned();
-    let bad = |why| Error::BadEntry { entry: shown(&path), why };
+    let bad = |why| Error::BadEntry { entry: display_path(&path), why };
     if entry.pax_extensions().map_err(io_error("read an entry"))?.is_some() {
         return Err(bad("has extended headers"));
     }
@@ -166,7 +171,7 @@ fn place<R: Read>(entry: &mut Entry<'_, R>) -> Result<(Root, PathBuf), Error> {
     Ok((root.ok_or_else(|| bad("is outside of the workspace, home and container directories"))?, rest))
 }
 
-fn shown(path: &Path) -> String {
+fn display_path(path: &Path) -> String {
     path.to_string_lossy().chars().filter(|c| !c.is_control()).take(200).collect()
 }
 
@@ -180,7 +185,7 @@ fn restore<R: Read>(
 ) -> io::Result<Option<&'static str>> {
     let name = path.file_name().ok_or(Errno::INVAL)?;
     let name = CString::new(name.as_bytes())?;
-    let parent = parent(root, path, owner)?;
+    let parent = open_parent_directory(root, path, owner)?;
     let kind = entry.header().entry_type();
     let there = match statat(&parent, &*name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(found) => Some(FileType::from_raw_mode(found.st_mode)),
@@ -196,15 +201,15 @@ fn restore<R: Read>(
     match kind {
         EntryType::Directory => {
             mkdirat(&parent, &*name, Mode::from(0o755))?;
-            own(&parent, &name, owner)?;
+            set_owner(&parent, &name, owner)?;
         }
         EntryType::Symlink => {
             let target = entry.link_name()?.unwrap_or_default().into_owned();
-            if !stays(path, &target) {
+            if !link_stays_inside(path, &target) {
                 return Ok(Some("is a link out of the workspace"));
             }
             symlinkat(&target, &parent, &*name)?;
-            own(&parent, &name, owner)?;
+            set_owner(&parent, &name, owner)?;
         }
         _ => {
             let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -224,9 +229,13 @@ fn restore<R: Read>(
 }
 
 /// Opens the parent directory of a path, creating directories if needed, without following symbolic links.
-pub fn parent(root: BorrowedFd<'_>, path: &Path, owner: Option<(u32, u32)>) -> io::Result<OwnedFd> {
+pub fn open_parent_directory(
+    root: BorrowedFd<'_>,
+    path: &Path,
+    owner: Option<(u32, u32)>,
+) -> io::Result<OwnedFd> {
     const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
-    // Mostly it exists, and then one call opens it at any depth.
+    // Fast path: if the directory exists, one call opens it.
     if let Some(Ok(parent)) = path.parent().map(|parent| safe_fs::open_beneath(root, parent, DIRECTORY)) {
         return Ok(parent);
     }
@@ -235,7 +244,7 @@ pub fn parent(root: BorrowedFd<'_>, path: &Path, owner: Option<(u32, u32)>) -> i
         let Component::Normal(name) = part else { return Err(Errno::XDEV.into()) };
         let name = CString::new(name.as_bytes())?;
         match mkdirat(&at, &*name, Mode::from(0o755)) {
-            Ok(()) => own(&at, &name, owner)?,
+            Ok(()) => set_owner(&at, &name, owner)?,
             Err(Errno::EXIST) => {}
             Err(error) => return Err(error.into()),
         }
@@ -244,13 +253,13 @@ pub fn parent(root: BorrowedFd<'_>, path: &Path, owner: Option<(u32, u32)>) -> i
     Ok(at)
 }
 
-fn own(directory: &OwnedFd, name: &CString, owner: Option<(u32, u32)>) -> io::Result<()> {
+fn set_owner(directory: &OwnedFd, name: &CString, owner: Option<(u32, u32)>) -> io::Result<()> {
     let Some((user, group)) = owner else { return Ok(()) };
     let (user, group) = (Some(Uid::from_raw(user)), Some(Gid::from_raw(group)));
     Ok(chownat(directory, &**name, user, group, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-fn in_container(root: Root, path: &Path, home: &str) -> PathBuf {
+fn container_path(root: Root, path: &Path, home: &str) -> PathBuf {
     match root {
         Root::Home => Path::new(home.trim_start_matches('/')).join(path),
         _ => path.to_owned(),
@@ -259,7 +268,11 @@ fn in_container(root: Root, path: &Path, home: &str) -> PathBuf {
 
 /// The target of a link in the container. Symbolic links are kept as they are, because only the container
 /// sees them. Hard links must lead to an entry of the same root.
-fn link_in<R: Read>(root: Root, entry: &Entry<'_, R>, home: &str) -> Result<Option<PathBuf>, &'static str> {
+fn container_link_target<R: Read>(
+    root: Root,
+    entry: &Entry<'_, R>,
+    home: &str,
+) -> Result<Option<PathBuf>, &'static str> {
     let kind = entry.header().entry_type();
     let target = || entry.link_name().ok().flatten().map(std::borrow::Cow::into_owned);
     match kind {
@@ -268,7 +281,7 @@ fn link_in<R: Read>(root: Root, entry: &Entry<'_, R>, home: &str) -> Result<Opti
             let target = target().ok_or("is a link to nothing")?;
             let inside = target.strip_prefix(root.name()).map_err(|_| "is a hard link to another place")?;
             let plain = inside.components().all(|part| matches!(part, Component::Normal(_)));
-            plain.then(|| Some(in_container(root, inside, home))).ok_or("is a hard link to another place")
+            plain.then(|| Some(container_path(root, inside, home))).ok_or("is a hard link to another place")
         }
         _ => Ok(None),
     }

@@ -36,13 +36,13 @@ impl Selection {
     }
 }
 
-/// A reader's place in a log. An offset alone does not tell it, because notes about steps have no length.
+/// A reader's position in a log. An offset is not enough, because step markers have no length.
 #[derive(Debug, Default)]
 pub struct Cursor {
     rest: Selection,
-    /// Notes at the present offset that the reader has.
+    /// The number of step markers already read at the current offset.
     notes: u64,
-    /// How many of them the present source has yet to repeat.
+    /// How many of those the current source will send again.
     repeats: u64,
     /// The start of a frame whose rest has not arrived.
     partial: Vec<u8>,

@@ -10,7 +10,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
 use super::frame::{Frame, FrameRef};
-use super::written_later;
+use super::newer_release_error;
 
 /// Bytes of a log that are read at a time. Larger than any frame.
 const READ_BYTES: u64 = 512 * 1024;
@@ -28,7 +28,7 @@ pub(super) fn read_frames(
         used += frame.encoded.len() as u64;
         each(&frame)?;
     }
-    if used == 0 && Frame::is_later(&bytes[..filled]) { Err(written_later()) } else { Ok(used) }
+    if used == 0 && Frame::is_later(&bytes[..filled]) { Err(newer_release_error()) } else { Ok(used) }
 }
 
 /// Passes on all frames in a range of a log file, and returns the position after the last.

@@ -26,8 +26,10 @@ impl LogStore {
         };
         let mut files = Vec::new();
         for entry in entries {
-            let Some(attempt) = entry?.file_name().to_str().and_then(parse) else { continue };
-            // Before the size, which is final only if these are false.
+            let Some(attempt) = entry?.file_name().to_str().and_then(parse_attempt_directory) else {
+                continue;
+            };
+            // Read these before the size, which is final only if both are false.
             let has_journal = self.attempt_dir(attempt).join(Self::JOURNAL).exists();
             let is_growing = self.is_growing(attempt);
             if let Ok(found) = fs::metadata(self.log_path(attempt)) {
@@ -56,7 +58,7 @@ impl LogStore {
     }
 }
 
-fn parse(directory: &str) -> Option<AttemptId> {
+fn parse_attempt_directory(directory: &str) -> Option<AttemptId> {
     let (job, number) = directory.rsplit_once('-')?;
     Some(AttemptId { job: job.parse().ok()?, number: number.parse().ok()? })
 }

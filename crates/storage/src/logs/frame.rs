@@ -6,9 +6,9 @@ use domain::{Outcome, Timestamp};
 
 /// Maximum size of a frame's content, in bytes.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024;
-const HEAD: usize = 8;
-const FIXED: usize = 8 + 2 + 1 + 8 + 8;
-pub(super) const MAX_ENCODED_BYTES: usize = HEAD + FIXED + MAX_FRAME_BYTES + 16;
+const HEADER_BYTES: usize = 8;
+const FIXED_PAYLOAD_BYTES: usize = 8 + 2 + 1 + 8 + 8;
+pub(super) const MAX_ENCODED_BYTES: usize = HEADER_BYTES + FIXED_PAYLOAD_BYTES + MAX_FRAME_BYTES + 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stream {
@@ -55,17 +55,17 @@ impl Frame {
 
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
-        out.extend_from_slice(&[0; HEAD]);
+        out.extend_from_slice(&[0; HEADER_BYTES]);
         out.extend_from_slice(&self.at.0.to_le_bytes());
         out.extend_from_slice(&self.step.to_le_bytes());
         out.push(self.content.kind());
         out.extend_from_slice(&self.spool_end.to_le_bytes());
         out.extend_from_slice(&self.offset.to_le_bytes());
         self.content.encode(out);
-        let payload = &out[start + HEAD..];
+        let payload = &out[start + HEADER_BYTES..];
         let (len, crc) = (payload.len() as u32, crc32fast::hash(payload));
         out[start..start + 4].copy_from_slice(&len.to_le_bytes());
-        out[start + 4..start + HEAD].copy_from_slice(&crc.to_le_bytes());
+        out[start + 4..start + HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     }
 
     /// Decodes the first frame in `bytes` and returns it with its encoded length. None if it is incomplete or
@@ -73,9 +73,9 @@ impl Frame {
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<(Frame, usize)> {
         let FrameRef { at, step, offset, encoded, .. } = FrameRef::parse(bytes)?;
-        let payload = &encoded[HEAD..];
-        let content = Content::decode(payload[10], &payload[FIXED..])?;
-        Some((Frame { at, step, spool_end: number(payload, 11)?, offset, content }, encoded.len()))
+        let payload = &encoded[HEADER_BYTES..];
+        let content = Content::decode(payload[10], &payload[FIXED_PAYLOAD_BYTES..])?;
+        Some((Frame { at, step, spool_end: read_u64(payload, 11)?, offset, content }, encoded.len()))
     }
 
     /// Whether there is a complete frame of a kind that only a later release knows. It must not be truncated.
@@ -107,16 +107,16 @@ impl<'a> FrameRef<'a> {
     fn parse(bytes: &'a [u8]) -> Option<Self> {
         let payload = payload(bytes)?;
         let (output, note) = match payload[10] {
-            0 | 1 => (&payload[FIXED..], None),
-            kind => (&[][..], Some(Content::decode(kind, &payload[FIXED..])?)),
+            0 | 1 => (&payload[FIXED_PAYLOAD_BYTES..], None),
+            kind => (&[][..], Some(Content::decode(kind, &payload[FIXED_PAYLOAD_BYTES..])?)),
         };
         Some(Self {
-            at: Timestamp(number(payload, 0)?),
+            at: Timestamp(read_u64(payload, 0)?),
             step: u16::from_le_bytes([payload[8], payload[9]]),
-            offset: number(payload, 19)?,
+            offset: read_u64(payload, 19)?,
             output,
             note,
-            encoded: &bytes[..HEAD + payload.len()],
+            encoded: &bytes[..HEADER_BYTES + payload.len()],
         })
     }
 
@@ -127,18 +127,18 @@ impl<'a> FrameRef<'a> {
     }
 }
 
-fn number(payload: &[u8], at: usize) -> Option<u64> {
+fn read_u64(payload: &[u8], at: usize) -> Option<u64> {
     payload.get(at..)?.first_chunk().copied().map(u64::from_le_bytes)
 }
 
 /// The payload of a frame, if it is complete.
 fn payload(bytes: &[u8]) -> Option<&[u8]> {
     let len = u32::from_le_bytes(bytes.get(..4)?.try_into().ok()?) as usize;
-    let crc = u32::from_le_bytes(bytes.get(4..HEAD)?.try_into().ok()?);
-    if !(FIXED..=MAX_ENCODED_BYTES - HEAD).contains(&len) {
+    let crc = u32::from_le_bytes(bytes.get(4..HEADER_BYTES)?.try_into().ok()?);
+    if !(FIXED_PAYLOAD_BYTES..=MAX_ENCODED_BYTES - HEADER_BYTES).contains(&len) {
         return None;
     }
-    bytes.get(HEAD..HEAD + len).filter(|payload| crc32fast::hash(payload) == crc)
+    bytes.get(HEADER_BYTES..HEADER_BYTES + len).filter(|payload| crc32fast::hash(payload) == crc)
 }
 
 impl Content {
@@ -179,7 +179,7 @@ impl Content {
             3 => Self::StepFinished {
                 exit_code: optional(0)?,
                 signal: optional(5)?,
-                outcome: outcome_of(*bytes.get(10)?)?,
+                outcome: outcome_from_code(*bytes.get(10)?)?,
             },
             4 => Self::Dropped(u64::from_le_bytes(bytes.try_into().ok()?)),
             _ => return None,
@@ -200,7 +200,7 @@ fn outcome_code(outcome: Outcome) -> u8 {
     OUTCOMES.iter().position(|o| *o == outcome).unwrap_or(0) as u8
 }
 
-fn outcome_of(code: u8) -> Option<Outcome> {
+fn outcome_from_code(code: u8) -> Option<Outcome> {
     OUTCOMES.get(usize::from(code)).copied()
 }
 

@@ -32,7 +32,7 @@ impl Block {
         let widened = |[low, high]: [u64; 2], value| [low.min(value), high.max(value)];
         self.stored.end += frame.encoded.len() as u64;
         self.end = frame.end();
-        self.newlines += newlines(frame.output);
+        self.newlines += count_newlines(frame.output);
         self.steps = widened(self.steps, frame.step.into());
         self.times = widened(self.times, frame.at.0);
     }
@@ -41,27 +41,27 @@ impl Block {
         self.stored.end - self.stored.start
     }
 
-    pub(super) fn may_have(&self, selection: &Selection) -> bool {
+    pub(super) fn may_overlap(&self, selection: &Selection) -> bool {
         let has_step = |step: u16| (self.steps[0]..=self.steps[1]).contains(&step.into());
         self.end >= selection.from
             && self.times[1] >= selection.since.0
             && selection.step.is_none_or(has_step)
     }
 
-    fn has_only(&self, selection: &Selection) -> bool {
+    fn is_within(&self, selection: &Selection) -> bool {
         self.times[0] >= selection.since.0
             && selection.step.is_none_or(|step| self.steps == [u64::from(step); 2])
     }
 }
 
 /// Counts in single bytes, which the compiler turns into vector instructions.
-fn newlines(bytes: &[u8]) -> u64 {
+fn count_newlines(bytes: &[u8]) -> u64 {
     let count = |part: &[u8]| part.iter().fold(0, |count, byte| count + u8::from(*byte == b'\n'));
     bytes.chunks(128).map(|part| u64::from(count(part))).sum()
 }
 
 /// Searches backwards for the offset of the last lines of a selection.
-pub(super) struct Tail<'a> {
+pub(super) struct TailSearch<'a> {
     /// The blocks that are left to search.
     blocks: &'a [Block],
     selection: Selection,
@@ -72,19 +72,19 @@ pub(super) struct Tail<'a> {
     found: u64,
 }
 
-impl<'a> Tail<'a> {
+impl<'a> TailSearch<'a> {
     pub(super) fn new(blocks: &'a [Block], selection: Selection, lines: u64) -> Self {
         let found = blocks.last().filter(|_| lines == 0).map_or(0, |last| last.end);
         Self { blocks, selection, missing: lines, past_last_byte: false, found }
     }
 
-    /// The block whose frames [`Tail::search`] needs next. None once the offset is known.
+    /// The block whose frames [`TailSearch::search`] needs next. None once the offset is known.
     pub(super) fn next_block(&mut self) -> Option<&'a Block> {
         while self.missing > 0 {
             let block = self.blocks.split_off_last()?;
-            if self.past_last_byte && block.has_only(&self.selection) && block.newlines < self.missing {
+            if self.past_last_byte && block.is_within(&self.selection) && block.newlines < self.missing {
                 self.missing -= block.newlines;
-            } else if block.may_have(&self.selection) {
+            } else if block.may_overlap(&self.selection) {
                 return Some(block);
             }
         }

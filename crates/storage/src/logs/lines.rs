@@ -34,7 +34,7 @@ pub struct Line<'a> {
     pub bytes: &'a [u8],
 }
 
-/// Gives the same lines from whichever line it starts. The start and the end of a step also end a line.
+/// Yields the same lines no matter at which line it starts. The start and the end of a step also end a line.
 #[derive(Debug, Default)]
 pub struct LineSplitter {
     next: LineStart,

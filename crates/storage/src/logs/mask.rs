@@ -14,12 +14,12 @@ use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 pub(super) const MAX_BYTES: usize = 4 * 1024 * 1024;
 /// In a secret with several lines, each line of at least this many bytes is also masked alone. A single brace
 /// is not a secret.
-const MIN_LINE: usize = 4;
+const MIN_LINE_BYTES: usize = 4;
 /// Secrets of at least this many bytes are also masked in base64.
-const MIN_ENCODED: usize = 6;
+const MIN_BASE64_BYTES: usize = 6;
 
 /// Characters that URL encoders do not escape: by RFC 3986 alone, in JavaScript, in Python.
-const KEPT_IN_URLS: [&[u8]; 3] = [b"", b"!'()*", b"/"];
+const UNESCAPED_IN_URLS: [&[u8]; 3] = [b"", b"!'()*", b"/"];
 
 const NONE: u32 = u32::MAX;
 
@@ -31,7 +31,7 @@ struct Node {
     sibling: u32,
     depth: u32,
     /// Length of the longest pattern that ends here, or 0.
-    found: u32,
+    match_len: u32,
     byte: u8,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Mask {
     bytes: usize,
     nodes: Arc<Vec<Node>>,
     /// Children of the root, by byte.
-    first: Arc<[u32; 256]>,
+    root_children: Arc<[u32; 256]>,
 }
 
 /// How much of a pattern the end of a stream has matched.
@@ -51,29 +51,29 @@ pub(super) struct State(u32);
 
 impl Default for Mask {
     fn default() -> Self {
-        let root = Node { fail: 0, child: NONE, sibling: NONE, depth: 0, found: 0, byte: 0 };
+        let root = Node { fail: 0, child: NONE, sibling: NONE, depth: 0, match_len: 0, byte: 0 };
         Self {
             patterns: BTreeSet::new(),
             bytes: 0,
             nodes: Arc::new(vec![root]),
-            first: Arc::new([NONE; 256]),
+            root_children: Arc::new([NONE; 256]),
         }
     }
 }
 
-/// There is no room for all encodings of a secret.
+/// The encodings of a secret do not fit into [`MAX_BYTES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct NoRoom;
+pub(super) struct CapacityExceeded;
 
 impl Mask {
     /// Builds a mask for these secrets. Also returns the names of those that did not fit.
-    pub(super) fn of(secrets: &[(String, String)]) -> (Self, Vec<&str>) {
+    pub(super) fn from_secrets(secrets: &[(String, String)]) -> (Self, Vec<&str>) {
         let (mut mask, mut left_out) = (Self::default(), Vec::new());
         // Add the plain forms of all secrets first, so that encodings of one secret cannot displace another
         // secret.
-        for forms in [plain, encoded] {
+        for forms in [plain_forms, encoded_forms] {
             for (name, secret) in secrets {
-                let whole = forms(secret).into_iter().all(|form| mask.take(form).is_ok());
+                let whole = forms(secret).into_iter().all(|form| mask.insert_pattern(form).is_ok());
                 if !whole && !left_out.contains(&name.as_str()) {
                     left_out.push(name.as_str());
                 }
@@ -84,10 +84,10 @@ impl Mask {
     }
 
     /// Adds a secret. Returns false if it was known already.
-    pub(super) fn add(&mut self, secret: &str) -> Result<bool, NoRoom> {
+    pub(super) fn add(&mut self, secret: &str) -> Result<bool, CapacityExceeded> {
         let before = self.patterns.len();
-        let mut forms = plain(secret).into_iter().chain(encoded(secret));
-        let taken = forms.try_for_each(|form| self.take(form));
+        let mut forms = plain_forms(secret).into_iter().chain(encoded_forms(secret));
+        let taken = forms.try_for_each(|form| self.insert_pattern(form));
         let more = self.patterns.len() > before;
         if more {
             self.build();
@@ -99,12 +99,12 @@ impl Mask {
         self.patterns.is_empty()
     }
 
-    fn take(&mut self, form: Vec<u8>) -> Result<(), NoRoom> {
+    fn insert_pattern(&mut self, form: Vec<u8>) -> Result<(), CapacityExceeded> {
         if self.patterns.contains(&form) {
             return Ok(());
         }
         if self.bytes + form.len() > MAX_BYTES {
-            return Err(NoRoom);
+            return Err(CapacityExceeded);
         }
         self.bytes += form.len();
         self.patterns.insert(form);
@@ -124,7 +124,7 @@ impl Mask {
                     None => push(&mut nodes, &mut first, at, *byte),
                 };
             }
-            nodes[at as usize].found = pattern.len() as u32;
+            nodes[at as usize].match_len = pattern.len() as u32;
         }
         // Process nodes by depth, so that the target of a `fail` link is always complete.
         let mut queue: std::collections::VecDeque<u32> =
@@ -134,50 +134,52 @@ impl Mask {
             while next != NONE {
                 let byte = nodes[next as usize].byte;
                 let fail = step(&nodes, &first, nodes[at as usize].fail, byte);
-                let found = nodes[fail as usize].found;
+                let found = nodes[fail as usize].match_len;
                 let node = &mut nodes[next as usize];
-                (node.fail, node.found) = (fail, node.found.max(found));
+                (node.fail, node.match_len) = (fail, node.match_len.max(found));
                 queue.push_back(next);
                 next = node.sibling;
             }
         }
-        (self.nodes, self.first) = (Arc::new(nodes), Arc::new(first));
+        (self.nodes, self.root_children) = (Arc::new(nodes), Arc::new(first));
     }
 
     /// Processes one byte. Returns the length of the longest secret that ends with it, or 0.
     pub(super) fn next(&self, state: &mut State, byte: u8) -> usize {
-        state.0 = step(&self.nodes, &self.first, state.0, byte);
-        self.nodes[state.0 as usize].found as usize
+        state.0 = step(&self.nodes, &self.root_children, state.0, byte);
+        self.nodes[state.0 as usize].match_len as usize
     }
 
     /// Whether some secret starts with this byte.
     pub(super) fn starts_with(&self, byte: u8) -> bool {
-        self.first[usize::from(byte)] != NONE
+        self.root_children[usize::from(byte)] != NONE
     }
 
     /// How many of the last bytes may be the start of a secret.
-    pub(super) fn held(&self, state: State) -> usize {
+    pub(super) fn partial_match_len(&self, state: State) -> usize {
         self.nodes[state.0 as usize].depth as usize
     }
 }
 
 /// The whole secret, and each of its lines.
-fn texts(secret: &str) -> impl Iterator<Item = &str> {
+fn secret_and_lines(secret: &str) -> impl Iterator<Item = &str> {
     let secret = secret.trim_end_matches(['\r', '\n']);
     let whole = std::iter::once(secret).filter(|secret| !secret.trim().is_empty());
-    whole.chain(secret.lines().map(str::trim).filter(move |line| line.len() >= MIN_LINE && *line != secret))
+    whole.chain(
+        secret.lines().map(str::trim).filter(move |line| line.len() >= MIN_LINE_BYTES && *line != secret),
+    )
 }
 
-fn plain(secret: &str) -> Vec<Vec<u8>> {
-    texts(secret).map(|text| text.as_bytes().to_vec()).collect()
+fn plain_forms(secret: &str) -> Vec<Vec<u8>> {
+    secret_and_lines(secret).map(|text| text.as_bytes().to_vec()).collect()
 }
 
 /// Common encodings in which the secret may be printed: base64 at any position in the encoded data, and
 /// escaped for JSON, URLs and XML.
-fn encoded(secret: &str) -> Vec<Vec<u8>> {
+fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
     let mut forms = Vec::new();
-    for text in texts(secret) {
-        if text.len() >= MIN_ENCODED {
+    for text in secret_and_lines(secret) {
+        if text.len() >= MIN_BASE64_BYTES {
             for shift in 0..3 {
                 let padded = [&[0; 2][..shift], text.as_bytes()].concat();
                 // Leave out characters that also encode neighbouring bytes.
@@ -189,7 +191,7 @@ fn encoded(secret: &str) -> Vec<Vec<u8>> {
         }
         let json = serde_json::Value::from(text).to_string().into_bytes();
         forms.push(json[1..json.len() - 1].to_vec());
-        forms.extend(KEPT_IN_URLS.map(|kept| in_url(text, kept)));
+        forms.extend(UNESCAPED_IN_URLS.map(|kept| percent_encode(text, kept)));
         let xml = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
         forms.push(xml.clone().into_bytes());
         for apostrophe in ["&apos;", "&#39;"] {
@@ -199,7 +201,7 @@ fn encoded(secret: &str) -> Vec<Vec<u8>> {
     forms
 }
 
-fn in_url(text: &str, kept: &[u8]) -> Vec<u8> {
+fn percent_encode(text: &str, kept: &[u8]) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(text.len());
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || kept.contains(&byte) {
@@ -226,7 +228,7 @@ fn push(nodes: &mut Vec<Node>, first: &mut [u32; 256], at: u32, byte: u8) -> u32
     let new = nodes.len() as u32;
     let parent = nodes[at as usize];
     let sibling = if at == 0 { NONE } else { parent.child };
-    nodes.push(Node { fail: 0, child: NONE, sibling, depth: parent.depth + 1, found: 0, byte });
+    nodes.push(Node { fail: 0, child: NONE, sibling, depth: parent.depth + 1, match_len: 0, byte });
     if at == 0 {
         first[usize::from(byte)] = new;
     } else {
@@ -261,7 +263,7 @@ mod tests {
 
     fn known(secrets: &[&str]) -> Mask {
         let secrets = named(secrets);
-        let (mask, left_out) = Mask::of(&secrets);
+        let (mask, left_out) = Mask::from_secrets(&secrets);
         assert!(left_out.is_empty(), "{left_out:?}");
         mask
     }
@@ -286,13 +288,13 @@ mod tests {
     fn secrets_that_do_not_fit_are_named_and_the_others_are_masked() {
         let (long, longer) = ("l".repeat(MAX_BYTES - 1000), "m".repeat(2000));
         let secrets = named(&[&long, &longer, "short-one"]);
-        let (mask, left_out) = Mask::of(&secrets);
+        let (mask, left_out) = Mask::from_secrets(&secrets);
         assert_eq!(left_out, ["S1", "S0"]);
         assert!(!ends(&mask, b"the short-one").is_empty());
         let mut mask = known(&["a"]);
         assert_eq!(mask.add("other"), Ok(true));
         assert_eq!(mask.add("other"), Ok(false));
-        assert_eq!(mask.add(&long), Err(NoRoom));
+        assert_eq!(mask.add(&long), Err(CapacityExceeded));
     }
 
     #[test]
@@ -302,7 +304,7 @@ mod tests {
         let mut state = State::default();
         for (byte, held) in [(b'x', 0), (b'a', 1), (b'b', 2), (b'c', 3), (b'a', 1), (b'z', 0)] {
             mask.next(&mut state, byte);
-            assert_eq!(mask.held(state), held);
+            assert_eq!(mask.partial_match_len(state), held);
         }
         assert!(known(&["", " \n"]).is_empty());
     }

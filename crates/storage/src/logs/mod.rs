@@ -4,19 +4,19 @@
 //! restarted node continues exactly there: no byte is lost or copied twice.
 
 mod copier;
-mod copy;
 mod cursor;
 mod disk;
 mod files;
 mod filter;
 mod frame;
 mod index;
-mod journal;
 mod lines;
 mod mask;
 mod outline;
-mod problems;
+mod problem_matchers;
 mod reader;
+mod replay_log;
+mod replica;
 mod scan;
 mod sealed;
 mod severity;
@@ -29,15 +29,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use domain::AttemptId;
 use tokio::sync::watch;
 
-pub use copier::{Pumped, SpoolCopier};
-pub use copy::CopyWriter;
+pub use copier::{PumpResult, SpoolCopier};
 pub use cursor::{Cursor, Selection};
 pub use files::LogFile;
 pub use frame::{Content, Frame, FrameRef, MAX_FRAME_BYTES, Stream};
-pub use journal::Event;
 pub use lines::{Line, LineSplitter, LineStart};
 pub use outline::{Outline, Outliner, Section};
 pub use reader::{Page, follow, read};
+pub use replay_log::Event;
+pub use replica::CopyWriter;
 pub use sealed::SealedReader;
 pub use severity::Severity;
 
@@ -59,13 +59,13 @@ pub enum Error {
 }
 
 /// The error for data that this release must neither read nor truncate.
-fn written_later() -> std::io::Error {
+fn newer_release_error() -> std::io::Error {
     let why = "the rest was written by a later release: start that release again, or a later one";
     std::io::Error::new(std::io::ErrorKind::InvalidData, why)
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Written {
+struct WriteProgress {
     /// Length of all complete frames in the file.
     file_bytes: u64,
 }
@@ -96,7 +96,7 @@ pub struct Listening {
 pub struct LogStore {
     root: PathBuf,
     cap_bytes: u64,
-    live: Arc<Mutex<HashMap<AttemptId, watch::Sender<Written>>>>,
+    live: Arc<Mutex<HashMap<AttemptId, watch::Sender<WriteProgress>>>>,
     indexes: Arc<reader::Indexes>,
 }
 
@@ -118,28 +118,29 @@ impl LogStore {
         self.attempt_dir(attempt).join("log")
     }
 
-    /// File name of an attempt's journal. It is never shown, and deleted with the workspace.
+    /// File name of an attempt's replay log. It is never shown, and deleted with the workspace.
     pub const JOURNAL: &str = "journal";
 
     /// Opens an attempt's log, at the place where an earlier process left it. Passes all earlier events
     /// except output to `seen`. Blocking.
     ///
     /// # Errors
-    /// [`Error::Io`] if the log or its journal cannot be opened or read, [`Error::Unmasked`] if there are too
+    /// [`Error::Io`] if the log or its replay log cannot be opened or read, [`Error::Unmasked`] if there are too
     /// many secrets.
     pub fn copier(
         &self,
         attempt: AttemptId,
         spool: &Path,
         events: usize,
-        listening: Option<&Listening>,
+        settings: Option<&Listening>,
         seen: &mut dyn FnMut(Event),
     ) -> Result<SpoolCopier, Error> {
-        let (sender, _) = watch::channel(Written::default());
-        let (log, journal) = (self.log_path(attempt), self.attempt_dir(attempt).join(Self::JOURNAL));
-        let filter = listening.map(filter::Filter::new);
+        let (sender, _) = watch::channel(WriteProgress::default());
+        let (log, replay_log) = (self.log_path(attempt), self.attempt_dir(attempt).join(Self::JOURNAL));
+        let filter = settings.map(filter::Filter::new);
         let limits = Limits { output: self.cap_bytes, events };
-        let copier = SpoolCopier::open(log, journal, spool.to_owned(), limits, filter, sender.clone(), seen)?;
+        let copier =
+            SpoolCopier::open(log, replay_log, spool.to_owned(), limits, filter, sender.clone(), seen)?;
         // The copier may have truncated the log.
         self.indexes.forget(attempt);
         self.lock().insert(attempt, sender);
@@ -153,12 +154,12 @@ impl LogStore {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<AttemptId, watch::Sender<Written>>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<AttemptId, watch::Sender<WriteProgress>>> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The progress of a log that is being written. None if it is complete.
-    fn progress(&self, attempt: AttemptId) -> Option<watch::Receiver<Written>> {
+    fn progress(&self, attempt: AttemptId) -> Option<watch::Receiver<WriteProgress>> {
         self.lock().get(&attempt).map(watch::Sender::subscribe)
     }
 }

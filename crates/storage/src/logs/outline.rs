@@ -11,7 +11,7 @@ use super::lines::{Line, LineSplitter, LineStart};
 use super::severity::Severity;
 
 /// The distance between known starts of lines. The outline of 1 GiB then takes 40 KiB.
-const START_BYTES: u64 = 256 * 1024;
+const LINE_INDEX_INTERVAL_BYTES: u64 = 256 * 1024;
 
 /// Part of the sealed format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,7 +78,7 @@ impl Outline {
     }
 
     fn add(&mut self, step: Option<u16>, line: Line<'_>) {
-        if line.start.offset / START_BYTES > self.starts.len() as u64 {
+        if line.start.offset / LINE_INDEX_INTERVAL_BYTES > self.starts.len() as u64 {
             self.starts.push(line.start);
         }
         let section = self.section(step);

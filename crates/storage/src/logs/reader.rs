@@ -14,14 +14,14 @@ use futures::{StreamExt, TryStreamExt};
 use super::cursor::{Cursor, Selection, damaged_frame};
 use super::disk::{read_all_frames, read_frames};
 use super::frame::{Frame, FrameRef};
-use super::index::{BLOCK_BYTES, Block, Tail};
+use super::index::{BLOCK_BYTES, Block, TailSearch};
 use super::outline::{Outline, Outliner};
 use super::{Error, LogStore};
 use crate::blobs::{ByteStream, blocking};
 
-/// Indexes kept in memory. That of 1 GiB takes about 128 KiB.
+/// Indexes kept in memory. The index of a 1 GiB log takes about 128 KiB.
 const MAX_INDEXES: usize = 64;
-/// A follower of a log without a writer checks this often whether one has come or none will.
+/// A follower of a log without a writer polls at this interval until one starts or none is expected.
 const WRITER_POLL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl Indexes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(of, _)| *of != attempt);
     }
 
-    fn of(&self, attempt: AttemptId) -> Arc<Index> {
+    fn get_or_create(&self, attempt: AttemptId) -> Arc<Index> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = all.iter().position(|(of, _)| *of == attempt).and_then(|at| all.remove(at));
         let index = known.map(|(_, index)| index).unwrap_or_default();
@@ -56,7 +56,7 @@ impl LogStore {
         let reader = Reader::open(self, attempt, selection).await?;
         let frames = async_stream::try_stream! {
             let mut reader = reader.catch_up().await?;
-            while !reader.ahead.is_empty() {
+            while !reader.pending_ranges.is_empty() {
                 let frames;
                 (reader, frames) = reader.next().await?;
                 yield frames.into();
@@ -78,7 +78,7 @@ impl LogStore {
                 // Check these before reading, so that the last read sees everything.
                 let (is_expected, progress) = (expects_writer(), store.progress(attempt));
                 reader = reader.catch_up().await?;
-                while !reader.ahead.is_empty() {
+                while !reader.pending_ranges.is_empty() {
                     let frames;
                     (reader, frames) = reader.next().await?;
                     yield frames.into();
@@ -101,7 +101,7 @@ impl LogStore {
         let reader = Reader::open(self, attempt, selection).await?;
         blocking(move || {
             let blocks = reader.blocks()?;
-            let mut tail = Tail::new(&blocks, selection, lines);
+            let mut tail = TailSearch::new(&blocks, selection, lines);
             while let Some(block) = tail.next_block() {
                 let mut frames = vec![0; block.stored_bytes() as usize];
                 reader.file.read_exact_at(&mut frames, block.stored.start)?;
@@ -115,7 +115,7 @@ impl LogStore {
     /// The outline of what a log has now.
     pub async fn outline(&self, attempt: AttemptId) -> io::Result<Outline> {
         let reader = Reader::open(self, attempt, Selection::default()).await?;
-        let index = self.indexes.of(attempt);
+        let index = self.indexes.get_or_create(attempt);
         blocking(move || {
             let (outliner, read) = &mut *index.outliner.lock().unwrap_or_else(PoisonError::into_inner);
             read_all_frames(&reader.file, *read..reader.size()?, |frame| {
@@ -135,18 +135,26 @@ struct Reader {
     file: File,
     cursor: Cursor,
     /// The parts of the file to read next.
-    ahead: VecDeque<Range<u64>>,
+    pending_ranges: VecDeque<Range<u64>>,
     /// The position after them.
     end: u64,
-    /// A writer has said that the frames up to here are whole.
-    whole: u64,
+    /// The writer has reported that all frames before this position are complete.
+    committed_end: u64,
 }
 
 impl Reader {
     async fn open(store: &LogStore, attempt: AttemptId, selection: Selection) -> io::Result<Self> {
         let (path, cursor) = (store.log_path(attempt), Cursor::new(selection));
         let file = blocking(move || File::open(path)).await?;
-        Ok(Self { store: store.clone(), attempt, file, cursor, ahead: VecDeque::new(), end: 0, whole: 0 })
+        Ok(Self {
+            store: store.clone(),
+            attempt,
+            file,
+            cursor,
+            pending_ranges: VecDeque::new(),
+            end: 0,
+            committed_end: 0,
+        })
     }
 
     fn written(&self) -> Option<u64> {
@@ -160,7 +168,7 @@ impl Reader {
 
     /// Brings the index up to date. Blocking.
     fn blocks(&self) -> io::Result<Vec<Block>> {
-        let index = self.store.indexes.of(self.attempt);
+        let index = self.store.indexes.get_or_create(self.attempt);
         let mut blocks = index.blocks.lock().unwrap_or_else(PoisonError::into_inner);
         let end = |blocks: &[Block]| blocks.last().map_or(0, |last| last.stored.end);
         read_all_frames(&self.file, end(&blocks)..self.size()?, |frame| {
@@ -175,17 +183,17 @@ impl Reader {
 
     /// Plans to read what was written since the last call.
     async fn catch_up(mut self) -> io::Result<Self> {
-        self.whole = self.written().unwrap_or(0);
+        self.committed_end = self.written().unwrap_or(0);
         blocking(move || {
             let (selection, size) = (self.cursor.rest(), self.size()?);
             if self.end == 0 && size > BLOCK_BYTES && selection != Selection::default() {
                 for block in self.blocks()? {
                     self.end = block.stored.end;
-                    self.ahead.extend(block.may_have(&selection).then_some(block.stored));
+                    self.pending_ranges.extend(block.may_overlap(&selection).then_some(block.stored));
                 }
             }
             if size > self.end {
-                self.ahead.push_back(self.end..size);
+                self.pending_ranges.push_back(self.end..size);
                 self.end = size;
             }
             Ok(self)
@@ -195,16 +203,21 @@ impl Reader {
 
     async fn next(mut self) -> io::Result<(Self, Vec<u8>)> {
         blocking(move || {
-            let (part, mut frames) = (self.ahead.pop_front().unwrap_or(self.end..self.end), Vec::new());
+            let (part, mut frames) =
+                (self.pending_ranges.pop_front().unwrap_or(self.end..self.end), Vec::new());
             let used = read_frames(&self.file, part.clone(), |frame| {
                 self.cursor.select(frame, &mut frames);
                 Ok(())
             })?;
             match used {
-                0 if part.start < self.whole || !self.ahead.is_empty() => return Err(damaged_frame()),
+                0 if part.start < self.committed_end || !self.pending_ranges.is_empty() => {
+                    return Err(damaged_frame());
+                }
                 // A write was interrupted here, or is under way.
                 0 => self.end = part.start,
-                _ if part.start + used < part.end => self.ahead.push_front(part.start + used..part.end),
+                _ if part.start + used < part.end => {
+                    self.pending_ranges.push_front(part.start + used..part.end)
+                }
                 _ => {}
             }
             Ok((self, frames))
@@ -232,7 +245,7 @@ pub async fn read(store: &LogStore, attempt: AttemptId, from: u64, max_bytes: u6
     while page.next - from < max_bytes
         && let Some(piece) = pieces.try_next().await.map_err(failed)?
     {
-        page.frames.extend(decoded(&piece));
+        page.frames.extend(decode_frames(&piece));
         page.next = page.frames.last().map_or(from, |last| last.offset + last.output_len());
     }
     Ok(page)
@@ -248,14 +261,14 @@ pub fn follow(
         let failed = |source| read_error(&store, attempt, source);
         let mut pieces = store.follow(attempt, Selection::from_offset(from), || false).await.map_err(failed)?;
         while let Some(piece) = pieces.try_next().await.map_err(failed)? {
-            for frame in decoded(&piece) {
+            for frame in decode_frames(&piece) {
                 yield frame;
             }
         }
     }
 }
 
-fn decoded(frames: &[u8]) -> Vec<Frame> {
+fn decode_frames(frames: &[u8]) -> Vec<Frame> {
     FrameRef::all(frames).filter_map(|frame| Some(Frame::decode(frame.encoded)?.0)).collect()
 }
 

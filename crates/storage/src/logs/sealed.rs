@@ -19,7 +19,7 @@ use super::LogStore;
 use super::cursor::{Cursor, Selection};
 use super::disk::read_all_frames;
 use super::frame::MAX_ENCODED_BYTES;
-use super::index::{BLOCK_BYTES, Block, Tail};
+use super::index::{BLOCK_BYTES, Block, TailSearch};
 use super::outline::{Outline, Outliner};
 use crate::blobs::{Blobs, ByteStream, Put, Source, blocking};
 
@@ -27,7 +27,7 @@ const MAGIC: [u8; 8] = *b"TROUPEL1";
 const FOOTER_BYTES: u64 = 24;
 const ENTRY_BYTES: u64 = 7 * 8;
 /// The fastest regular level, because the end of a job waits for it.
-const LEVEL: i32 = 1;
+const ZSTD_LEVEL: i32 = 1;
 /// The first read takes this much from the end: all of a small log, or index and outline of one with 2 GiB.
 const SUFFIX_BYTES: u64 = 256 * 1024;
 
@@ -40,7 +40,7 @@ impl LogStore {
         };
         let mut writer = Writer {
             put: blobs.begin()?,
-            compressor: zstd::bulk::Compressor::new(LEVEL)?,
+            compressor: zstd::bulk::Compressor::new(ZSTD_LEVEL)?,
             block: Block::at(0),
             frames: Vec::new(),
             index: Vec::new(),
@@ -121,7 +121,7 @@ impl<S: Source> SealedReader<S> {
 
     /// Streams the selected frames. Neighbouring blocks share one read.
     pub fn frames(mut self, selection: Selection) -> ByteStream {
-        self.blocks.retain(|block| block.may_have(&selection));
+        self.blocks.retain(|block| block.may_overlap(&selection));
         let runs = self.blocks.chunk_by(|one, next| one.stored.end == next.stored.start);
         let runs: Vec<_> = runs.map(<[Block]>::to_vec).collect();
         let frames = async_stream::try_stream! {
@@ -139,7 +139,7 @@ impl<S: Source> SealedReader<S> {
 
     /// The offset of the last `lines` lines of a selection.
     pub async fn tail(&self, selection: Selection, lines: u64) -> io::Result<u64> {
-        let mut tail = Tail::new(&self.blocks, selection, lines);
+        let mut tail = TailSearch::new(&self.blocks, selection, lines);
         while let Some(block) = tail.next_block() {
             tail.search(&decompress(&mut self.range(block.stored.clone()).await?, block).await?);
         }
@@ -152,7 +152,7 @@ impl<S: Source> SealedReader<S> {
         Outline::decode(&encoded)
     }
 
-    async fn range(&self, range: Range<u64>) -> io::Result<Stored> {
+    async fn range(&self, range: Range<u64>) -> io::Result<BlobReader> {
         let known = self.blob.size - self.suffix.len() as u64;
         Ok(StreamReader::new(match range.start.checked_sub(known) {
             Some(start) => {
@@ -163,9 +163,9 @@ impl<S: Source> SealedReader<S> {
     }
 }
 
-type Stored = StreamReader<ByteStream, Bytes>;
+type BlobReader = StreamReader<ByteStream, Bytes>;
 
-async fn decompress(from: &mut Stored, block: &Block) -> io::Result<Vec<u8>> {
+async fn decompress(from: &mut BlobReader, block: &Block) -> io::Result<Vec<u8>> {
     let mut compressed = vec![0; block.stored_bytes() as usize];
     from.read_exact(&mut compressed).await?;
     blocking(move || zstd::bulk::decompress(&compressed, BLOCK_BYTES as usize + MAX_ENCODED_BYTES)).await

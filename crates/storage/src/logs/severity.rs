@@ -29,13 +29,13 @@ impl Severity {
             },
             _ => {
                 let head = &line[..line.len().min(HEAD_BYTES)];
-                guess(&common::ansi::strip(head)).map(Self::Guessed)
+                guess_level(&common::ansi::strip(head)).map(Self::Guessed)
             }
         }
     }
 }
 
-fn guess(head: &[u8]) -> Option<Level> {
+fn guess_level(head: &[u8]) -> Option<Level> {
     let (first, rest) = first_word(head);
     let error_if = |is_error: bool| is_error.then_some(Level::Error);
     match first {
@@ -46,12 +46,12 @@ fn guess(head: &[u8]) -> Option<Level> {
         b"npm" => error_if(matches!(first_word(rest).0, b"ERR!" | b"error")),
         b"thread" => error_if(rest.windows(12).any(|words| words == b" panicked at")),
         // The first word may also be a place in the sources, or the name of a program.
-        [label @ .., b':'] => of_label(label).or_else(|| of_label(first_word(rest).0)),
+        [label @ .., b':'] => level_from_label(label).or_else(|| level_from_label(first_word(rest).0)),
         _ => None,
     }
 }
 
-fn of_label(word: &[u8]) -> Option<Level> {
+fn level_from_label(word: &[u8]) -> Option<Level> {
     match word.strip_suffix(b":").unwrap_or(word) {
         b"error" | b"ERROR" | b"fatal" | b"FATAL" | b"FAIL" | b"FAILED" | b"panic" => Some(Level::Error),
         b"warning" | b"Warning" | b"WARNING" => Some(Level::Warning),

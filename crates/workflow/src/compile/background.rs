@@ -3,8 +3,8 @@
 
 use domain::{Action, StepSpec};
 
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut};
+use crate::diagnostic::{At, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::model::{self, Located, Step};
 
 /// The number of steps once each `parallel` is written out.
@@ -21,15 +21,15 @@ pub(super) fn wait(
     ids: &[Located<String>],
     cancel: bool,
     earlier: &[StepSpec],
-    c: &mut Complaints,
+    diags: &mut Diagnostics,
 ) -> Action {
     let mut find = |id: &Located<String>| {
         let found =
             earlier.iter().position(|step| *step.background && step.id.eq_ignore_ascii_case(&id.value));
         if found.is_none() {
-            c.invalid(
+            diags.invalid(
                 id.at,
-                format!("no earlier step with `background: true` has the id {:?}", cut(&id.value)),
+                format!("no earlier step with `background: true` has the id {:?}", excerpt(&id.value)),
             );
         }
         found.map(|index| index as u16)
@@ -50,9 +50,9 @@ pub(super) fn wait_for_rest(earlier: &[StepSpec], from: usize) -> Action {
 }
 
 /// Only scripts and JavaScript actions can run beside other steps.
-pub(super) fn check(action: &Action, at: At, c: &mut Complaints) {
+pub(super) fn check(action: &Action, at: At, diags: &mut Diagnostics) {
     let kind = match action {
-        Action::Wait { .. } => return c.invalid(at, "a step in `parallel` must have `run` or `uses`"),
+        Action::Wait { .. } => return diags.invalid(at, "a step in `parallel` must have `run` or `uses`"),
         Action::Composite { .. } => "a composite action",
         Action::Docker { .. } => "a container",
         Action::Program(program) if matches!(program.runtime, domain::Runtime::Container { .. }) => {
@@ -61,7 +61,7 @@ pub(super) fn check(action: &Action, at: At, c: &mut Complaints) {
         // Built-in actions always end by themselves.
         Action::Run { .. } | Action::Program(_) | Action::Native { .. } => return,
     };
-    c.warn(
+    diags.warn(
         at,
         format!("{kind} cannot run in the background here, so the next step starts when this one has ended"),
     );

@@ -9,12 +9,12 @@ use globset::GlobBuilder;
 
 use super::fields::{Fields, boolean, number, text, texts};
 use super::placement::Placement;
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut};
+use crate::diagnostic::{At, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::yaml::Node;
 
 /// Default for `retry.attempts`.
-const ATTEMPTS: u16 = 3;
+const DEFAULT_ATTEMPTS: u16 = 3;
 /// Patterns per job.
 const MAX_PATTERNS: usize = 64;
 const MAX_PATTERN_BYTES: usize = 1024;
@@ -37,7 +37,7 @@ pub(crate) struct Extension {
     pub is_unsized: bool,
     pub retry: Retry,
     pub spread: bool,
-    /// Those that are the same for all jobs of a matrix. `placement` has the others.
+    /// The requirements that all jobs of a matrix share. `placement` has the others.
     pub requirements: Requirements,
     pub placement: Placement,
 }
@@ -49,7 +49,7 @@ impl Default for Extension {
             priority: 0,
             resources: Resources::DEFAULT,
             is_unsized: true,
-            retry: Retry::of_losses(ATTEMPTS),
+            retry: Retry::of_losses(DEFAULT_ATTEMPTS),
             spread: false,
             requirements: Requirements::default(),
             placement: Placement::default(),
@@ -57,31 +57,31 @@ impl Default for Extension {
     }
 }
 
-pub(crate) fn extension(node: &Node, c: &mut Complaints) -> Extension {
+pub(crate) fn parse_extension(node: &Node, diags: &mut Diagnostics) -> Extension {
     let mut read = Extension::default();
-    let Some(mut fields) = Fields::of(node, "x-troupe", c) else { return read };
+    let Some(mut fields) = Fields::from_node(node, "x-troupe", diags) else { return read };
     if let Some(node) = fields.take("artifacts") {
-        read.artifacts = artifacts(node, c);
+        read.artifacts = parse_artifacts(node, diags);
     }
     if let Some(priority) =
-        fields.take("priority").and_then(|node| number(node, "x-troupe.priority", -100, 100, c))
+        fields.take("priority").and_then(|node| number(node, "x-troupe.priority", -100, 100, diags))
     {
         read.priority = priority;
     }
     if let Some(node) = fields.take("resources") {
-        resources(node, c, &mut read);
+        parse_resources(node, diags, &mut read);
     }
     if let Some(node) = fields.take("retry") {
-        read.retry = retry(node, c);
+        read.retry = parse_retry(node, diags);
     }
-    if let Some(spread) = fields.take("spread").and_then(|node| boolean(node, "x-troupe.spread", c)) {
+    if let Some(spread) = fields.take("spread").and_then(|node| boolean(node, "x-troupe.spread", diags)) {
         read.spread = spread;
     }
     if let Some(node) = fields.take("preemptible") {
-        read.requirements.preemptible = boolean(node, "x-troupe.preemptible", c).unwrap_or_default();
+        read.requirements.preemptible = boolean(node, "x-troupe.preemptible", diags).unwrap_or_default();
     }
-    read.placement = Placement::read(&mut fields, c);
-    fields.rest(&KEYS, c);
+    read.placement = Placement::read(&mut fields, diags);
+    fields.refuse_remaining(&KEYS, diags);
     read
 }
 
@@ -91,32 +91,32 @@ pub fn check_artifacts(patterns: &[String]) -> Result<(), String> {
     if patterns.len() > MAX_PATTERNS {
         return Err(format!("{} patterns, the limit is {MAX_PATTERNS}", patterns.len()));
     }
-    patterns.iter().try_for_each(|pattern| match refused(pattern) {
-        Some(why) => Err(format!("{:?}: {why}", cut(pattern))),
+    patterns.iter().try_for_each(|pattern| match pattern_problem(pattern) {
+        Some(why) => Err(format!("{:?}: {why}", excerpt(pattern))),
         None => Ok(()),
     })
 }
 
-fn artifacts(node: &Node, c: &mut Complaints) -> Vec<String> {
-    let patterns = texts(node, "x-troupe.artifacts", c);
+fn parse_artifacts(node: &Node, diags: &mut Diagnostics) -> Vec<String> {
+    let patterns = texts(node, "x-troupe.artifacts", diags);
     if patterns.len() > MAX_PATTERNS {
-        c.unsupported(
+        diags.unsupported(
             node.at,
             format!("{} patterns in x-troupe.artifacts, the limit is {MAX_PATTERNS}", patterns.len()),
         );
         return Vec::new();
     }
-    patterns.into_iter().filter_map(|(at, pattern)| artifact(pattern, at, c)).collect()
+    patterns.into_iter().filter_map(|(at, pattern)| parse_artifact_pattern(pattern, at, diags)).collect()
 }
 
-fn artifact(pattern: String, at: At, c: &mut Complaints) -> Option<String> {
-    let Some(why) = refused(&pattern) else { return Some(pattern) };
-    c.unsupported(at, format!("x-troupe.artifacts has {:?}: {why}", cut(&pattern)));
+fn parse_artifact_pattern(pattern: String, at: At, diags: &mut Diagnostics) -> Option<String> {
+    let Some(why) = pattern_problem(&pattern) else { return Some(pattern) };
+    diags.unsupported(at, format!("x-troupe.artifacts has {:?}: {why}", excerpt(&pattern)));
     None
 }
 
 /// Why a pattern is refused. It must be a glob that can match something in the workspace.
-fn refused(pattern: &str) -> Option<String> {
+fn pattern_problem(pattern: &str) -> Option<String> {
     let below = pattern.trim_start_matches("./").trim_end_matches('/');
     // Percent-encoded dots and slashes count as such, because some readers decode them.
     let decoded = below.to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/");
@@ -139,103 +139,108 @@ fn refused(pattern: &str) -> Option<String> {
 }
 
 /// Without `on`, all outcomes are retried.
-fn retry(node: &Node, c: &mut Complaints) -> Retry {
-    let mut read = Retry { failed: true, timed_out: true, ..Retry::of_losses(ATTEMPTS) };
-    let Some(mut fields) = Fields::of(node, "x-troupe.retry", c) else { return read };
+fn parse_retry(node: &Node, diags: &mut Diagnostics) -> Retry {
+    let mut read = Retry { failed: true, timed_out: true, ..Retry::of_losses(DEFAULT_ATTEMPTS) };
+    let Some(mut fields) = Fields::from_node(node, "x-troupe.retry", diags) else { return read };
     if let Some(node) = fields.take("attempts") {
-        let attempts = number(node, "x-troupe.retry.attempts", 1, limits::MAX_ATTEMPTS, c);
+        let attempts = number(node, "x-troupe.retry.attempts", 1, limits::MAX_ATTEMPTS, diags);
         read.attempts = attempts.unwrap_or(read.attempts);
     }
     if let Some(node) = fields.take("backoff") {
         let expected = "a number of seconds or a duration such as 30s, 5m or 1m30s, at most 1h";
-        let backoff = amount(node, "x-troupe.retry.backoff", expected, c, |text| {
+        let backoff = parse_amount(node, "x-troupe.retry.backoff", expected, diags, |text| {
             duration::parse_seconds(text).ok().filter(|seconds| *seconds <= limits::MAX_BACKOFF_SECONDS)
         });
         read.backoff_seconds = backoff.unwrap_or(read.backoff_seconds);
     }
     if let Some(node) = fields.take("on") {
         (read.failed, read.timed_out, read.lost) = (false, false, false);
-        for (at, outcome) in texts(node, "x-troupe.retry.on", c) {
+        for (at, outcome) in texts(node, "x-troupe.retry.on", diags) {
             match outcome.as_str() {
                 "failed" => read.failed = true,
                 "timed_out" => read.timed_out = true,
                 "lost" => read.lost = true,
                 other => {
-                    let found = cut(other);
+                    let found = excerpt(other);
                     let allowed = "failed, timed_out, lost";
-                    c.unsupported(at, format!("x-troupe.retry.on has {found:?}. Allowed: {allowed}"));
+                    diags.unsupported(at, format!("x-troupe.retry.on has {found:?}. Allowed: {allowed}"));
                 }
             }
         }
     }
-    fields.rest(&["attempts", "backoff", "on"], c);
+    fields.refuse_remaining(&["attempts", "backoff", "on"], diags);
     read
 }
 
-fn resources(node: &Node, c: &mut Complaints, extension: &mut Extension) {
+fn parse_resources(node: &Node, diags: &mut Diagnostics, extension: &mut Extension) {
     let Extension { resources: read, is_unsized, requirements, .. } = extension;
-    let Some(mut fields) = Fields::of(node, "x-troupe.resources", c) else { return };
+    let Some(mut fields) = Fields::from_node(node, "x-troupe.resources", diags) else { return };
     if let Some(node) = fields.take("cpus") {
         let expected = "a number from 0.1 to 256 with at most three decimals, such as 2 or 0.5";
-        let wanted = amount(node, "x-troupe.resources.cpus", expected, c, |text| {
-            millis(text).filter(|millis| CPU_MILLIS.contains(millis))
+        let wanted = parse_amount(node, "x-troupe.resources.cpus", expected, diags, |text| {
+            parse_thousandths(text).filter(|millis| CPU_MILLIS.contains(millis))
         });
         (read.cpu_millis, *is_unsized) = (wanted.unwrap_or(read.cpu_millis), false);
     }
     if let Some(node) = fields.take("memory") {
         let expected = "a whole number of MiB or a size such as 512Mi, 2Gi or 1.5g, from 16Mi to 4096Gi";
-        let wanted = amount(node, "x-troupe.resources.memory", expected, c, |text| {
+        let wanted = parse_amount(node, "x-troupe.resources.memory", expected, diags, |text| {
             mebibytes(text).filter(|mib| MEMORY_MIB.contains(mib))
         });
         (read.memory_mib, *is_unsized) = (wanted.unwrap_or(read.memory_mib), false);
     }
     if let Some(node) = fields.take("disk") {
         let expected = "a whole number of MiB or a size such as 512Mi, 20Gi or 1.5g, from 1Mi to 1048576Gi";
-        let wanted = amount(node, "x-troupe.resources.disk", expected, c, |text| {
+        let wanted = parse_amount(node, "x-troupe.resources.disk", expected, diags, |text| {
             mebibytes(text).filter(|mib| DISK_MIB.contains(mib))
         });
         requirements.disk_mib = wanted.unwrap_or_default();
     }
     if let Some(node) = fields.take("devices") {
-        requirements.devices = devices(node, c);
+        requirements.devices = parse_devices(node, diags);
     }
-    fields.rest(&["cpus", "memory", "disk", "devices"], c);
+    fields.refuse_remaining(&["cpus", "memory", "disk", "devices"], diags);
 }
 
-fn devices(node: &Node, c: &mut Complaints) -> BTreeMap<Arc<str>, u16> {
-    const OF: &str = "x-troupe.resources.devices";
+fn parse_devices(node: &Node, diags: &mut Diagnostics) -> BTreeMap<Arc<str>, u16> {
+    const KEY_PATH: &str = "x-troupe.resources.devices";
     let mut read = BTreeMap::new();
-    for (kind, count) in Fields::of(node, OF, c).map(Fields::all).unwrap_or_default() {
+    for (kind, count) in
+        Fields::from_node(node, KEY_PATH, diags).map(Fields::into_entries).unwrap_or_default()
+    {
         if let Err(why) = check_word("kind of device", &kind.text) {
-            c.unsupported(kind.at, format!("{OF} has an {why}"));
+            diags.unsupported(kind.at, format!("{KEY_PATH} has an {why}"));
             continue;
         }
-        let count = number(count, &format!("{OF}.{}", kind.text), 1, limits::MAX_DEVICES as u16, c);
+        let count = number(count, &format!("{KEY_PATH}.{}", kind.text), 1, limits::MAX_DEVICES as u16, diags);
         read.extend(count.map(|count| (kind.text.as_str().into(), count)));
     }
     if read.len() > limits::MAX_TRAITS {
-        c.unsupported(node.at, format!("{} kinds in {OF}, the limit is {}", read.len(), limits::MAX_TRAITS));
+        diags.unsupported(
+            node.at,
+            format!("{} kinds in {KEY_PATH}, the limit is {}", read.len(), limits::MAX_TRAITS),
+        );
     }
     read
 }
 
-fn amount(
+fn parse_amount(
     node: &Node,
-    of: &str,
+    key_path: &str,
     expected: &str,
-    c: &mut Complaints,
+    diags: &mut Diagnostics,
     parse: impl Fn(&str) -> Option<u32>,
 ) -> Option<u32> {
-    let text = text(node, of, c)?;
+    let text = text(node, key_path, diags)?;
     let amount = parse(&text);
     if amount.is_none() {
-        c.unsupported(node.at, format!("{of} is {:?}, expected {expected}", cut(&text)));
+        diags.unsupported(node.at, format!("{key_path} is {:?}, expected {expected}", excerpt(&text)));
     }
     amount
 }
 
 /// Parses a decimal number into exact thousandths.
-fn millis(text: &str) -> Option<u32> {
+fn parse_thousandths(text: &str) -> Option<u32> {
     let (whole, decimals) = match text.split_once('.') {
         Some((whole, decimals)) => (whole, decimals),
         None => (text, "0"),
@@ -244,11 +249,11 @@ fn millis(text: &str) -> Option<u32> {
         return None;
     }
     let scale = 10_u32.pow(3 - decimals.len() as u32);
-    digits(whole)?.checked_mul(1000)?.checked_add(digits(decimals)? * scale)
+    parse_digits(whole)?.checked_mul(1000)?.checked_add(parse_digits(decimals)? * scale)
 }
 
 /// Digits only: no sign and no spaces.
-fn digits(text: &str) -> Option<u32> {
+fn parse_digits(text: &str) -> Option<u32> {
     let all = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     all.then(|| text.parse().ok()).flatten()
 }
@@ -285,7 +290,7 @@ mod tests {
             ("٣", None),
             ("", None),
         ] {
-            assert_eq!(millis(text), wanted, "{text:?}");
+            assert_eq!(parse_thousandths(text), wanted, "{text:?}");
         }
         for (text, wanted) in [
             ("512", Some(512)),

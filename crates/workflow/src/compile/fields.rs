@@ -4,21 +4,21 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut, nearest};
+use crate::diagnostic::{At, closest_match, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::yaml::{Key, Node, Value};
 
-/// The entries of a map. Each key is taken once, and [`Self::rest`] refuses those left over.
+/// The entries of a map. Each key is taken once, and [`Self::refuse_remaining`] refuses those left over.
 pub(super) struct Fields<'a> {
     entries: Vec<(&'a Key, &'a Node)>,
-    of: &'static str,
+    key_path: &'static str,
 }
 
 impl<'a> Fields<'a> {
     /// Of duplicate keys, the first counts.
-    pub(super) fn of(node: &'a Node, of: &'static str, c: &mut Complaints) -> Option<Self> {
+    pub(super) fn from_node(node: &'a Node, key_path: &'static str, diags: &mut Diagnostics) -> Option<Self> {
         let Value::Map(entries) = &node.value else {
-            c.unsupported(node.at, format!("{of} is {}, expected a map", node.kind()));
+            diags.unsupported(node.at, format!("{key_path} is {}, expected a map", node.kind()));
             return None;
         };
         let mut seen = HashMap::new();
@@ -27,12 +27,12 @@ impl<'a> Fields<'a> {
             match seen.insert(key.text.as_str(), key.at.line) {
                 None => kept.push((key, value)),
                 Some(first) => {
-                    let text = cut(&key.text);
-                    c.unsupported(key.at, format!("duplicate key {text:?}, first used in line {first}"));
+                    let text = excerpt(&key.text);
+                    diags.unsupported(key.at, format!("duplicate key {text:?}, first used in line {first}"));
                 }
             }
         }
-        Some(Self { entries: kept, of })
+        Some(Self { entries: kept, key_path })
     }
 
     pub(super) fn take(&mut self, name: &str) -> Option<&'a Node> {
@@ -41,72 +41,77 @@ impl<'a> Fields<'a> {
     }
 
     /// For a map whose keys the file's author chooses.
-    pub(super) fn all(self) -> Vec<(&'a Key, &'a Node)> {
+    pub(super) fn into_entries(self) -> Vec<(&'a Key, &'a Node)> {
         self.entries
     }
 
     /// Refuses the keys that were not taken.
-    pub(super) fn rest(self, allowed: &[&str], c: &mut Complaints) {
+    pub(super) fn refuse_remaining(self, allowed: &[&str], diags: &mut Diagnostics) {
         for (key, _) in self.entries {
-            not_supported(&key.text, key.at, self.of, allowed, c);
+            not_supported(&key.text, key.at, self.key_path, allowed, diags);
         }
     }
 }
 
 /// Refuses a key and lists the allowed ones.
-pub(super) fn not_supported(key: &str, at: At, of: &str, allowed: &[&str], c: &mut Complaints) {
-    let near = nearest(allowed.iter().copied(), key);
+pub(super) fn not_supported(key: &str, at: At, key_path: &str, allowed: &[&str], diags: &mut Diagnostics) {
+    let near = closest_match(allowed.iter().copied(), key);
     let hint = near.map(|near| format!(" Did you mean {near:?}?")).unwrap_or_default();
-    let (key, allowed) = (cut(key), allowed.join(", "));
-    c.unsupported(at, format!("{key:?} is not supported in {of}.{hint} Allowed: {allowed}"));
+    let (key, allowed) = (excerpt(key), allowed.join(", "));
+    diags.unsupported(at, format!("{key:?} is not supported in {key_path}.{hint} Allowed: {allowed}"));
 }
 
 /// Any scalar except null, as text.
-pub(super) fn text(node: &Node, of: &str, c: &mut Complaints) -> Option<String> {
+pub(super) fn text(node: &Node, key_path: &str, diags: &mut Diagnostics) -> Option<String> {
     match &node.value {
         Value::Scalar(scalar) if !node.is_null() => {
             let text = scalar.text.as_str();
             if text.contains("${{") {
-                c.unsupported(node.at, format!("expressions are not supported in {of}"));
+                diags.unsupported(node.at, format!("expressions are not supported in {key_path}"));
             }
             if text.contains('\0') {
-                c.unsupported(node.at, format!("{of} contains a NUL character"));
+                diags.unsupported(node.at, format!("{key_path} contains a NUL character"));
             }
             Some(text.to_owned())
         }
         _ => {
-            c.unsupported(node.at, format!("{of} is {}, expected a single value", node.kind()));
+            diags.unsupported(node.at, format!("{key_path} is {}, expected a single value", node.kind()));
             None
         }
     }
 }
 
-pub(super) fn boolean(node: &Node, of: &str, c: &mut Complaints) -> Option<bool> {
-    let text = text(node, of, c)?;
+pub(super) fn boolean(node: &Node, key_path: &str, diags: &mut Diagnostics) -> Option<bool> {
+    let text = text(node, key_path, diags)?;
     let value = text.to_ascii_lowercase().parse().ok();
     if value.is_none() {
-        c.unsupported(node.at, format!("{of} is {:?}, expected true or false", cut(&text)));
+        diags.unsupported(node.at, format!("{key_path} is {:?}, expected true or false", excerpt(&text)));
     }
     value
 }
 
-pub(super) fn number<N>(node: &Node, of: &str, least: N, most: N, c: &mut Complaints) -> Option<N>
+pub(super) fn number<N>(node: &Node, key_path: &str, min: N, max: N, diags: &mut Diagnostics) -> Option<N>
 where
     N: FromStr + PartialOrd + Display + Copy,
 {
-    let text = text(node, of, c)?;
-    let number = text.parse::<N>().ok().filter(|number| (least..=most).contains(number));
+    let text = text(node, key_path, diags)?;
+    let number = text.parse::<N>().ok().filter(|number| (min..=max).contains(number));
     if number.is_none() {
-        let text = cut(&text);
-        c.unsupported(node.at, format!("{of} is {text:?}, expected a whole number from {least} to {most}"));
+        let text = excerpt(&text);
+        diags.unsupported(
+            node.at,
+            format!("{key_path} is {text:?}, expected a whole number from {min} to {max}"),
+        );
     }
     number
 }
 
 /// A single value or a list.
-pub(super) fn texts(node: &Node, of: &str, c: &mut Complaints) -> Vec<(At, String)> {
+pub(super) fn texts(node: &Node, key_path: &str, diags: &mut Diagnostics) -> Vec<(At, String)> {
     match &node.value {
-        Value::List(items) => items.iter().filter_map(|item| Some((item.at, text(item, of, c)?))).collect(),
-        _ => text(node, of, c).map(|text| (node.at, text)).into_iter().collect(),
+        Value::List(items) => {
+            items.iter().filter_map(|item| Some((item.at, text(item, key_path, diags)?))).collect()
+        }
+        _ => text(node, key_path, diags).map(|text| (node.at, text)).into_iter().collect(),
     }
 }

@@ -9,27 +9,27 @@ mod container;
 mod extension;
 mod fields;
 mod job;
-mod late;
 mod placement;
+mod runtime_action;
 mod step;
 mod text;
 mod uses;
 mod versions;
 
 pub(crate) use check::check;
-pub(crate) use extension::{Extension, extension};
+pub(crate) use extension::{Extension, parse_extension};
 pub use extension::{check_artifacts, mebibytes};
-pub(crate) use job::{DEFAULT_TIMEOUT_MINUTES, MAX_TIMEOUT_MINUTES, seconds, spec};
-pub use late::{digest_of_action, late_action};
+pub(crate) use job::{DEFAULT_TIMEOUT_MINUTES, MAX_TIMEOUT_MINUTES, compile_job, timeout_seconds};
+pub use runtime_action::{digest_of_action, late_action};
 pub use step::title_of;
-pub(crate) use text::{text_of, variables};
+pub(crate) use text::{source_text, variables};
+pub(crate) use uses::ActionInliner;
 pub use uses::NoFiles;
-pub(crate) use uses::Unfolding;
 
 use domain::ActionSource;
 
 use crate::diagnostic::Diagnostic;
-use crate::library::{Library, Used};
+use crate::file_cache::{FileCache, FileTracker};
 use crate::model::{Files, Workflow};
 use crate::schema;
 
@@ -38,30 +38,30 @@ use crate::schema;
 ///
 /// If anything is wrong, returns at least one and at most 100 errors, in file order.
 pub fn lint(bytes: &[u8], files: &dyn Files) -> Result<Workflow, Vec<Diagnostic>> {
-    lint_of(bytes, None, &Used::new(&Library::new(files))).0
+    lint_with_warnings(bytes, None, &FileTracker::new(&FileCache::new(files))).0
 }
 
 /// The warnings about a file, whether or not [`lint`] accepts it: what runs, but probably not as intended. In
 /// file order.
 #[must_use]
 pub fn warnings(bytes: &[u8], files: &dyn Files) -> Vec<Diagnostic> {
-    lint_of(bytes, None, &Used::new(&Library::new(files))).1
+    lint_with_warnings(bytes, None, &FileTracker::new(&FileCache::new(files))).1
 }
 
 /// As [`lint`], with the warnings. Records the files that the workflow uses. `source` is where the workflow is,
 /// if it is in another repository.
-pub(crate) fn lint_of(
+pub(crate) fn lint_with_warnings(
     bytes: &[u8],
     source: Option<&ActionSource>,
-    files: &Used<'_>,
+    files: &FileTracker<'_>,
 ) -> (Result<Workflow, Vec<Diagnostic>>, Vec<Diagnostic>) {
     let (read, mut complaints) = crate::read::read_all(bytes);
     if let Some((workflow, template)) = &read {
         schema::refuse_whole_expressions(template, &schema::WORKFLOW, &mut complaints);
         check(workflow, source, files, &mut complaints);
     }
-    complaints.leave_out_follow_ons();
-    let (found, warnings) = complaints.all();
+    complaints.remove_follow_ons();
+    let (found, warnings) = complaints.into_errors_and_warnings();
     let read = match read {
         Some((workflow, _)) if found.is_empty() => Ok(workflow),
         _ => Err(found),

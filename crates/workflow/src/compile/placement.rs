@@ -3,8 +3,8 @@
 use domain::{Requirements, check_word, limits};
 
 use super::fields::Fields;
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, Diagnostic, cut};
+use crate::diagnostic::{At, Diagnostic, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::expression::{NoEnvironment, Object, Value};
 use crate::schema::{IN_JOB, read_text};
 use crate::template::Template;
@@ -17,12 +17,12 @@ enum Key {
     Tolerate,
 }
 
-/// The values of the three keys. Their `${{ }}` are not evaluated yet.
+/// `require`, `prefer` and `tolerate`, not yet evaluated.
 #[derive(Debug, Default)]
 pub(crate) struct Placement(Vec<(Key, Template)>);
 
 impl Placement {
-    pub(super) fn read(fields: &mut Fields<'_>, c: &mut Complaints) -> Self {
+    pub(super) fn read(fields: &mut Fields<'_>, diags: &mut Diagnostics) -> Self {
         // Values without `${{ }}` are checked now, so that the linter reports them.
         let (mut values, mut checked) = (Vec::new(), Requirements::default());
         for key in [Key::Require, Key::Prefer, Key::Tolerate] {
@@ -32,9 +32,9 @@ impl Placement {
                 _ => std::slice::from_ref(node),
             };
             for item in items {
-                let Some(value) = key.read(item, c) else { continue };
+                let Some(value) = key.read(item, diags) else { continue };
                 if let Some(Err(error)) = value.text().map(|text| key.add(&text, value.at, &mut checked)) {
-                    c.add(error);
+                    diags.add(error);
                 }
                 values.push((key, value));
             }
@@ -83,24 +83,24 @@ impl Key {
         at.unsupported(format!("x-troupe.{} {problem}", self.name()))
     }
 
-    fn read(self, node: &Node, c: &mut Complaints) -> Option<Template> {
+    fn read(self, node: &Node, diags: &mut Diagnostics) -> Option<Template> {
         let problem = match &node.value {
             // YAML reads `! ssd` as `ssd`, which means the opposite.
             yaml::Value::Scalar(scalar) if scalar.has_tag => format!("has a tag. {TAG_HINT}"),
             yaml::Value::Scalar(scalar) if !node.is_null() => {
-                return Some(read_text(&scalar.text, node.at, IN_JOB, c));
+                return Some(read_text(&scalar.text, node.at, IN_JOB, diags));
             }
             _ if self == Self::Tolerate => format!("is {}, expected the name of a taint", node.kind()),
             _ => format!("is {}, expected a condition such as \"ssd && arch == arm64\"", node.kind()),
         };
-        c.add(self.error(node.at, &problem));
+        diags.add(self.error(node.at, &problem));
         None
     }
 
     fn add(self, text: &str, at: At, all: &mut Requirements) -> Result<(), Diagnostic> {
         let condition = || {
             let parsed = text.parse::<domain::Expression>();
-            parsed.map_err(|error| self.error(at, &format!("has {:?}: {error}", cut(text))))
+            parsed.map_err(|error| self.error(at, &format!("has {:?}: {error}", excerpt(text))))
         };
         let at_most = |limit: usize, count: usize| match count > limit {
             true => Err(self.error(at, &format!("has more than {limit} entries"))),

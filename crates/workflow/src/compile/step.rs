@@ -3,10 +3,10 @@
 use domain::{Action, ActionSource, LateAction, Program, Runtime, StepSpec};
 
 use super::background;
-use super::text::{checked, env, maybe, variables};
-use super::uses::{Unfolding, uses};
+use super::text::{checked_source_text, env, optional_source_text, variables};
+use super::uses::{ActionInliner, compile_uses};
 use crate::budget::{size_of_texts, size_of_variables};
-use crate::complaints::Complaints;
+use crate::diagnostic_list::Diagnostics;
 use crate::model::{self, Step};
 use crate::schema::first_line;
 
@@ -19,49 +19,49 @@ pub(super) struct Defaults {
 
 impl Defaults {
     /// Overrides these with what the file says.
-    pub(super) fn with(mut self, found: &model::Defaults, c: &mut Complaints) -> Self {
+    pub(super) fn with(mut self, found: &model::Defaults, diags: &mut Diagnostics) -> Self {
         if let Some(shell) = &found.shell {
-            self.shell = checked(shell, "defaults.run.shell", c);
+            self.shell = checked_source_text(shell, "defaults.run.shell", diags);
         }
         if let Some(found) = &found.working_directory {
-            self.working_directory = checked(found, "defaults.run.working-directory", c);
+            self.working_directory = checked_source_text(found, "defaults.run.working-directory", diags);
         }
         self
     }
 }
 
 /// Converts the steps of a job or of an action.
-pub(super) fn steps(
+pub(super) fn compile_steps(
     steps: &[Step],
     defaults: &Defaults,
-    unfolding: &mut Unfolding<'_>,
-    c: &mut Complaints,
+    inliner: &mut ActionInliner<'_>,
+    diags: &mut Diagnostics,
 ) -> Vec<StepSpec> {
-    let mut made = Vec::new();
+    let mut compiled = Vec::new();
     for group in steps {
         let (from, members) = match &group.action {
-            model::Action::Parallel(members) => (made.len(), &members[..]),
+            model::Action::Parallel(members) => (compiled.len(), &members[..]),
             _ => (0, &[][..]),
         };
         for (one, is_member) in members.iter().map(|member| (member, true)).chain([(group, false)]) {
-            if !unfolding.take(one.at, c) {
-                return made;
+            if !inliner.count_step(one.at, diags) {
+                return compiled;
             }
-            let mut converted = step(one, defaults, &made, from, unfolding, c);
-            if !unfolding.take_bytes(converted.as_ref().map_or(0, size_of_step), one.at, c) {
-                return made;
+            let mut converted = compile_step(one, defaults, &compiled, from, inliner, diags);
+            if !inliner.count_bytes(converted.as_ref().map_or(0, size_of_step), one.at, diags) {
+                return compiled;
             }
             if let Some(converted) = converted.as_mut().filter(|_| is_member || one.background) {
                 *converted.background = true;
-                background::check(&converted.action, one.at, c);
+                background::check(&converted.action, one.at, diags);
             }
-            made.extend(converted);
+            compiled.extend(converted);
         }
     }
-    made
+    compiled
 }
 
-/// About the bytes that a step takes, without the steps inside it.
+/// Approximate memory use in bytes, without nested steps.
 fn size_of_step(step: &StepSpec) -> usize {
     let StepSpec {
         id,
@@ -111,34 +111,34 @@ fn size_of_step(step: &StepSpec) -> usize {
 }
 
 /// `from` is the index in `earlier` of the first step that `wait-all` or `parallel` waits for.
-fn step(
+fn compile_step(
     step: &Step,
     defaults: &Defaults,
     earlier: &[StepSpec],
     from: usize,
-    unfolding: &mut Unfolding<'_>,
-    c: &mut Complaints,
+    inliner: &mut ActionInliner<'_>,
+    diags: &mut Diagnostics,
 ) -> Option<StepSpec> {
     let mut late = None;
     let action = match &step.action {
         model::Action::Run { script, shell, working_directory } => Action::Run {
-            script: checked(script, "run", c),
+            script: checked_source_text(script, "run", diags),
             shell: shell
                 .as_ref()
-                .map(|shell| checked(shell, "shell", c))
+                .map(|shell| checked_source_text(shell, "shell", diags))
                 .unwrap_or_else(|| defaults.shell.clone()),
             working_directory: match working_directory {
-                Some(found) => checked(found, "working-directory", c),
+                Some(found) => checked_source_text(found, "working-directory", diags),
                 None => defaults.working_directory.clone(),
             },
         },
         model::Action::Uses { action, with } => {
-            let found = uses(action, with.as_ref(), unfolding, c)?;
+            let found = compile_uses(action, with.as_ref(), inliner, diags)?;
             late = found.1.map(Box::new);
             found.0
         }
-        model::Action::Wait(ids) => background::wait(ids, false, earlier, c),
-        model::Action::Cancel(id) => background::wait(std::slice::from_ref(id), true, earlier, c),
+        model::Action::Wait(ids) => background::wait(ids, false, earlier, diags),
+        model::Action::Cancel(id) => background::wait(std::slice::from_ref(id), true, earlier, diags),
         model::Action::WaitAll | model::Action::Parallel(_) => background::wait_for_rest(earlier, from),
     };
     let condition = match step.condition.as_ref().filter(|condition| condition.written != "success()") {
@@ -147,19 +147,19 @@ fn step(
         Some(condition) => condition.expression.text(),
         None => "",
     };
-    let made_up = step.id.starts_with("__");
+    let is_generated = step.id.starts_with("__");
     Some(StepSpec {
-        id: if made_up { String::new() } else { step.id.clone() },
+        id: if is_generated { String::new() } else { step.id.clone() },
         name: match &step.name {
-            Some(name) => checked(name, "name", c),
-            None => title(&step.action),
+            Some(name) => checked_source_text(name, "name", diags),
+            None => default_title(&step.action),
         },
         at: (step.at.line as u32, step.at.column as u32),
         action,
-        env: env(step.env.as_ref(), "env", c),
+        env: env(step.env.as_ref(), "env", diags),
         condition: condition.to_owned(),
-        timeout_minutes: maybe(step.timeout_minutes.as_ref()),
-        continue_on_error: maybe(step.continue_on_error.as_ref()),
+        timeout_minutes: optional_source_text(step.timeout_minutes.as_ref()),
+        continue_on_error: optional_source_text(step.continue_on_error.as_ref()),
         background: false.into(),
         late: late.into(),
     })
@@ -172,9 +172,9 @@ pub fn title_of(script: &str) -> String {
 }
 
 /// The name that GitHub gives a step without one.
-fn title(action: &model::Action) -> String {
+fn default_title(action: &model::Action) -> String {
     match action {
-        model::Action::Run { script, .. } => title_of(&super::text_of(script)),
+        model::Action::Run { script, .. } => title_of(&super::source_text(script)),
         model::Action::Uses { action, .. } => {
             format!("Run {}", action.value.chars().take(100).collect::<String>())
         }

@@ -2,12 +2,12 @@
 
 use domain::Variables;
 
-use crate::complaints::Complaints;
-use crate::diagnostic::cut;
+use crate::diagnostic::excerpt;
+use crate::diagnostic_list::Diagnostics;
 use crate::model::{Dynamic, Located};
 use crate::template::{Content, Template};
 
-fn written(expression: &crate::expression::Expression) -> String {
+fn expression_source(expression: &crate::expression::Expression) -> String {
     expression
         .interpolated
         .as_deref()
@@ -15,22 +15,22 @@ fn written(expression: &crate::expression::Expression) -> String {
 }
 
 /// The value from the file, or its expression in `${{ }}`.
-pub(crate) fn text_of<T: ToString>(found: &Located<Dynamic<T>>) -> String {
+pub(crate) fn source_text<T: ToString>(found: &Located<Dynamic<T>>) -> String {
     match &found.value {
-        Dynamic::Is(value) => value.to_string(),
-        Dynamic::Computed(expression) => written(expression),
+        Dynamic::Literal(value) => value.to_string(),
+        Dynamic::Computed(expression) => expression_source(expression),
     }
 }
 
 /// Empty if the value is not given.
-pub(super) fn maybe<T: ToString>(found: Option<&Located<Dynamic<T>>>) -> String {
-    found.map(text_of).unwrap_or_default()
+pub(super) fn optional_source_text<T: ToString>(found: Option<&Located<Dynamic<T>>>) -> String {
+    found.map(source_text).unwrap_or_default()
 }
 
 /// None for a list or a map.
 fn scalar(template: &Template) -> Option<String> {
     match &template.content {
-        Content::Expression(expression) => Some(written(expression)),
+        Content::Expression(expression) => Some(expression_source(expression)),
         _ => template.text(),
     }
 }
@@ -39,7 +39,7 @@ fn scalar(template: &Template) -> Option<String> {
 pub(crate) fn variables(found: Option<&Template>) -> Variables {
     let Some(found) = found else { return Vec::new() };
     match &found.content {
-        Content::Expression(expression) => vec![(String::new(), written(expression))],
+        Content::Expression(expression) => vec![(String::new(), expression_source(expression))],
         Content::Map(entries) => {
             let entry = |(key, value): &(Template, Template)| match &key.content {
                 Content::Insert => Some((String::new(), scalar(value)?)),
@@ -52,36 +52,43 @@ pub(crate) fn variables(found: Option<&Template>) -> Variables {
 }
 
 /// As [`variables`], and checks that the names can be those of environment variables.
-pub(super) fn env(found: Option<&Template>, of: &str, c: &mut Complaints) -> Variables {
+pub(super) fn env(found: Option<&Template>, key_path: &str, diags: &mut Diagnostics) -> Variables {
     if let Some(Template { content: Content::Map(entries), .. }) = found {
         for (key, _) in entries {
             if let Some(name) = key.text()
                 && (name.is_empty() || name.contains(['=', '\0', '\n']))
             {
-                c.unsupported(key.at, format!("invalid variable name {:?} in {of}", cut(&name)));
+                diags
+                    .unsupported(key.at, format!("invalid variable name {:?} in {key_path}", excerpt(&name)));
             }
         }
     }
-    no_nul(found, of, c);
+    refuse_nul(found, key_path, diags);
     variables(found)
 }
 
-fn no_nul(found: Option<&Template>, of: &str, c: &mut Complaints) {
+fn refuse_nul(found: Option<&Template>, key_path: &str, diags: &mut Diagnostics) {
     let Some(found) = found else { return };
     match &found.content {
         Content::Text(text) if text.contains('\0') => {
-            c.unsupported(found.at, format!("{of} contains a NUL character"));
+            diags.unsupported(found.at, format!("{key_path} contains a NUL character"));
         }
-        Content::Map(entries) => entries.iter().for_each(|(_, value)| no_nul(Some(value), of, c)),
+        Content::Map(entries) => {
+            entries.iter().for_each(|(_, value)| refuse_nul(Some(value), key_path, diags))
+        }
         _ => {}
     }
 }
 
 /// Refuses text with a NUL character.
-pub(super) fn checked(found: &Located<Dynamic<String>>, of: &str, c: &mut Complaints) -> String {
-    let text = text_of(found);
+pub(super) fn checked_source_text(
+    found: &Located<Dynamic<String>>,
+    key_path: &str,
+    diags: &mut Diagnostics,
+) -> String {
+    let text = source_text(found);
     if text.contains('\0') {
-        c.unsupported(found.at, format!("{of} contains a NUL character"));
+        diags.unsupported(found.at, format!("{key_path} contains a NUL character"));
     }
     text
 }

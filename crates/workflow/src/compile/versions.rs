@@ -40,7 +40,7 @@ const COMMITS: [(Native, Version, &str); 5] = [
 ];
 
 /// A branch or an unknown commit counts as the newest version, and `v4` as the newest of its major version.
-fn version(what: Native, git_ref: &str) -> Version {
+fn resolve_version(what: Native, git_ref: &str) -> Version {
     let mut numbers = git_ref.strip_prefix('v').unwrap_or_default().split(['.', '-']).map(str::parse);
     if let Some(Ok(major)) = numbers.next() {
         return (major, numbers.next().and_then(Result::ok).unwrap_or(NEWEST.1));
@@ -50,8 +50,8 @@ fn version(what: Native, git_ref: &str) -> Version {
 }
 
 /// See `version` of [`domain::Action::Native`].
-pub(super) fn behaviour(what: Native, git_ref: &str) -> u16 {
-    match (what, version(what, git_ref).0) {
+pub(super) fn behaviour_version(what: Native, git_ref: &str) -> u16 {
+    match (what, resolve_version(what, git_ref).0) {
         (Native::UploadArtifact | Native::DownloadArtifact, ..=3) => 3,
         (Native::DownloadArtifact, 5..) => 5,
         _ => 0,
@@ -61,7 +61,7 @@ pub(super) fn behaviour(what: Native, git_ref: &str) -> u16 {
 /// Adds the inputs whose defaults were different in an old version.
 pub(super) fn add_defaults(what: Native, git_ref: &str, with: &mut Variables) {
     let given = |name: &str| with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-    let (name, value) = match (what, version(what, git_ref), given("name")) {
+    let (name, value) = match (what, resolve_version(what, git_ref), given("name")) {
         (Native::Checkout, (1, _), _) => ("fetch-depth", "0"),
         (Native::UploadArtifact, (..=2, _) | (3, ..=1) | (4, ..=3), _) => ("include-hidden-files", "true"),
         (Native::DownloadArtifact, (1, _), Some((_, artifact))) => ("path", artifact.as_str()),
@@ -79,10 +79,10 @@ mod tests {
     #[test]
     fn tags_commits_and_branches_have_a_version() {
         let old = ["v3", "v4.3.0", "v3-node20", "d3f86a106a0bac45b974a628896c90dbdf5c8093"];
-        assert_eq!(old.map(|git_ref| behaviour(Native::DownloadArtifact, git_ref)), [3, 0, 3, 0]);
+        assert_eq!(old.map(|git_ref| behaviour_version(Native::DownloadArtifact, git_ref)), [3, 0, 3, 0]);
         let new = ["v5", "v10.1", "main", "0123456789012345678901234567890123456789"];
-        assert_eq!(new.map(|git_ref| behaviour(Native::DownloadArtifact, git_ref)), [5; 4]);
-        assert_eq!(behaviour(Native::Checkout, "v7"), 0);
+        assert_eq!(new.map(|git_ref| behaviour_version(Native::DownloadArtifact, git_ref)), [5; 4]);
+        assert_eq!(behaviour_version(Native::Checkout, "v7"), 0);
     }
 
     #[test]

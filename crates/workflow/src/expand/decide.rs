@@ -3,11 +3,11 @@
 use domain::{ActionSource, Event, Undecided, Verdict};
 
 use super::Mint;
-use super::jobs::{Builder, Place, is_false, runs};
+use super::jobs::{RunBuilder, WorkflowScope, condition_holds, false_condition_reason};
 use crate::contexts::{self, Facts};
 use crate::expression::{Object, Value};
+use crate::file_cache::{FileCache, FileTracker, read_pin, remote_key};
 use crate::graph::{Before, Outcome};
-use crate::library::{Library, Used, key_of, read_pin};
 use crate::model::{Condition, Files, Pinned};
 use crate::read;
 use crate::remote::Remote;
@@ -27,15 +27,15 @@ pub struct Asked<'a> {
     pub needs: &'a Value,
 }
 
-struct Kept<'a>(&'a [(String, String)]);
+struct StoredFiles<'a>(&'a [(String, String)]);
 
-impl Kept<'_> {
+impl StoredFiles<'_> {
     fn text(&self, name: &str) -> Option<&String> {
         self.0.iter().find(|(known, _)| known == name).map(|(_, text)| text)
     }
 }
 
-impl Files for Kept<'_> {
+impl Files for StoredFiles<'_> {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
         self.text(uses).map(|text| text.clone().into_bytes())
     }
@@ -46,14 +46,14 @@ impl Files for Kept<'_> {
     }
 
     fn remote_file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
-        self.file(&key_of(source, path))
+        self.file(&remote_key(source, path))
     }
 
     /// As when the run was created: the file of a built-in action is not stored.
     fn prefers_javascript(&self, at: &Remote) -> bool {
         let Pinned::At(source) = self.pin(at) else { return false };
         let is_stored = |name| {
-            self.text(&key_of(&source, format!("{}/{name}", at.path).trim_start_matches('/'))).is_some()
+            self.text(&remote_key(&source, format!("{}/{name}", at.path).trim_start_matches('/'))).is_some()
         };
         is_stored("action.yml") || is_stored("action.yaml")
     }
@@ -61,49 +61,50 @@ impl Files for Kept<'_> {
 
 /// Errors become verdicts, too, so that they are shown with the run.
 #[must_use]
-pub fn decide(asked: &Asked<'_>, mint: &dyn Mint) -> Verdict {
-    verdict(asked, mint).unwrap_or_else(|reason| Verdict::Fail { reason })
+pub fn decide(input: &Asked<'_>, mint: &dyn Mint) -> Verdict {
+    verdict(input, mint).unwrap_or_else(|reason| Verdict::Fail { reason })
 }
 
-fn verdict(asked: &Asked<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
-    let Undecided { path, files } = asked.undecided;
-    let files = Kept(files);
+fn verdict(input: &Asked<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
+    let Undecided { path, files } = input.undecided;
+    let files = StoredFiles(files);
     let bytes =
         files.file(&format!("./{path}")).ok_or_else(|| format!("{path} was not stored with the job"))?;
     let workflow = read(&bytes).0.ok_or_else(|| format!("{path} can no longer be read"))?;
-    let (prefix, id) = match asked.key.rsplit_once('/') {
+    let (prefix, id) = match input.key.rsplit_once('/') {
         Some((prefix, id)) => (format!("{prefix}/"), id),
-        None => (String::new(), asked.key),
+        None => (String::new(), input.key),
     };
     let job = workflow.jobs.iter().find(|job| job.id.value == id);
     let job = job.ok_or_else(|| format!("{path} no longer has a job {id:?}"))?;
     let mut known = Object::default();
-    known.insert("github", Value::Object(contexts::github(asked.event, asked.facts).into()));
-    known.insert("vars", asked.facts.vars());
-    known.insert("needs", asked.needs.clone());
-    for (name, value) in contexts::read(asked.contexts).iter() {
+    known.insert("github", Value::Object(contexts::github(input.event, input.facts).into()));
+    known.insert("vars", input.facts.vars());
+    known.insert("needs", input.needs.clone());
+    for (name, value) in contexts::read(input.contexts).iter() {
         known.insert(name, value.clone());
     }
-    let runs = |before: &Before<'_>| runs(job, before, &known).map_err(|found| format!("{path}:{found}"));
-    if !runs(asked.before)? {
+    let runs =
+        |before: &Before<'_>| condition_holds(job, before, &known).map_err(|found| format!("{path}:{found}"));
+    if !runs(input.before)? {
         let condition = job.condition.as_ref();
         let condition = condition.filter(|found| found.written != "success()");
         // If an earlier job is the reason, its own outcome explains the skip.
         let is_own = |found: &&Condition| {
             found.expression.text() == found.written
-                || asked.before.jobs.iter().all(|(_, ended)| *ended == Outcome::Success)
+                || input.before.jobs.iter().all(|(_, ended)| *ended == Outcome::Success)
         };
         return Ok(match condition.filter(is_own) {
-            Some(found) => Verdict::SkipBecause { reason: is_false(&found.written) },
+            Some(found) => Verdict::SkipBecause { reason: false_condition_reason(&found.written) },
             None => Verdict::Skip,
         });
     }
-    let lasting = runs(&Before { cancelled: true, ..asked.before.clone() })?;
-    let library = Library::new(&files);
-    let used = Used::new(&library);
-    let source = used.source_of(path);
-    let mut builder = Builder::new(path, used, mint, &asked.facts.labels);
-    let place = Place {
+    let lasting = runs(&Before { cancelled: true, ..input.before.clone() })?;
+    let cache = FileCache::new(&files);
+    let used = FileTracker::new(&cache);
+    let source = used.resolve_source(path);
+    let mut builder = RunBuilder::new(path, used, mint, &input.facts.labels);
+    let scope = WorkflowScope {
         path,
         bytes: &bytes,
         workflow: &workflow,
@@ -113,7 +114,7 @@ fn verdict(asked: &Asked<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
         depth: 1,
         source: source.as_ref(),
     };
-    builder.only(job, &place, lasting)?;
-    let (jobs, specs, _) = builder.made();
+    builder.add_decided_job(job, &scope, lasting)?;
+    let (jobs, specs, _) = builder.finish();
     Ok(Verdict::Become { jobs, specs })
 }

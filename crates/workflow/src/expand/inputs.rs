@@ -3,32 +3,32 @@
 use domain::{Event, EventKind, limits};
 
 use crate::contexts::payload;
-use crate::diagnostic::{Diagnostic, cut, nearest};
+use crate::diagnostic::{Diagnostic, closest_match, excerpt};
 use crate::expression::{NoEnvironment, Object, Value, to_json};
 use crate::model::{Input, InputKind, Trigger, Workflow};
 use crate::read;
 use crate::template::Template;
 
-/// For all inputs together. The same as GitHub's.
+/// GitHub's limit for all inputs together.
 const MAX_BYTES: usize = 65_535;
 
 /// The inputs of a run that was started by hand. Null for other events. The error names the input and what is
 /// expected.
-pub(super) fn of_event(workflow: &Workflow, event: &Event) -> Result<Value, String> {
+pub(super) fn dispatch_inputs(workflow: &Workflow, event: &Event) -> Result<Value, String> {
     if event.kind != EventKind::WorkflowDispatch {
         return Ok(Value::Null);
     }
-    let given = match payload(event) {
+    let provided = match payload(event) {
         Value::Object(payload) => payload.get("inputs").cloned().unwrap_or(Value::Null),
         _ => Value::Null,
     };
-    let given = match given {
-        Value::Object(given) => given,
+    let provided = match provided {
+        Value::Object(provided) => provided,
         _ => Default::default(),
     };
-    let takes = workflow.on.iter().find(|trigger| trigger.event.value == "workflow_dispatch");
-    let takes = takes.map(|trigger| trigger.inputs.as_slice()).unwrap_or_default();
-    checked(takes, &given, &Object::default())
+    let declared = workflow.on.iter().find(|trigger| trigger.event.value == "workflow_dispatch");
+    let declared = declared.map(|trigger| trigger.inputs.as_slice()).unwrap_or_default();
+    validate_inputs(declared, &provided, &Object::default())
 }
 
 /// Completes the event of a dispatch as GitHub does: `github.event.inputs` gets every input of the workflow
@@ -38,7 +38,7 @@ pub(super) fn of_event(workflow: &Workflow, event: &Event) -> Result<Value, Stri
 pub fn with_inputs(event: Event, workflow: &[u8]) -> Event {
     let filled = || {
         let workflow = read(workflow).0?;
-        let Value::Object(inputs) = of_event(&workflow, &event).ok()? else { return None };
+        let Value::Object(inputs) = dispatch_inputs(&workflow, &event).ok()? else { return None };
         let texts = inputs.iter().map(|(name, value)| (name.to_owned(), Value::text(&*value.as_text())));
         let Value::Object(payload) = payload(&event) else { return None };
         // Of duplicate names, the first value is kept, so this replaces `inputs`.
@@ -52,39 +52,39 @@ pub fn with_inputs(event: Event, workflow: &[u8]) -> Event {
     }
 }
 
-pub(super) fn of_call(
+pub(super) fn call_inputs(
     trigger: &Trigger,
     with: Option<&Template>,
     contexts: &Object,
 ) -> Result<Value, Diagnostic> {
     let at = with.map_or(trigger.event.at, |with| with.at);
-    let given = match with {
+    let provided = match with {
         None => Value::Null,
         Some(with) => {
             with.resolve(contexts, &NoEnvironment).map_err(|(at, error)| at.invalid(error.to_string()))?
         }
     };
-    let given = match given {
-        Value::Object(given) => given,
+    let provided = match provided {
+        Value::Object(provided) => provided,
         _ => Default::default(),
     };
-    checked(&trigger.inputs, &given, contexts).map_err(|why| at.invalid(why))
+    validate_inputs(&trigger.inputs, &provided, contexts).map_err(|why| at.invalid(why))
 }
 
-fn checked(takes: &[Input], given: &Object, contexts: &Object) -> Result<Value, String> {
-    let names: Vec<_> = takes.iter().map(|input| input.name.value.as_str()).collect();
-    for (name, _) in given.iter() {
+fn validate_inputs(declared: &[Input], provided: &Object, contexts: &Object) -> Result<Value, String> {
+    let names: Vec<_> = declared.iter().map(|input| input.name.value.as_str()).collect();
+    for (name, _) in provided.iter() {
         if !names.iter().any(|known| known.eq_ignore_ascii_case(name)) {
-            let near = nearest(names.iter().copied(), name);
+            let near = closest_match(names.iter().copied(), name);
             let hint = near.map(|near| format!(" Did you mean {near:?}?")).unwrap_or_default();
             let allowed = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-            return Err(format!("inputs.{}: unknown input.{hint} Allowed: {allowed}", cut(name)));
+            return Err(format!("inputs.{}: unknown input.{hint} Allowed: {allowed}", excerpt(name)));
         }
     }
-    let (mut made, mut bytes) = (Object::default(), 0);
-    for input in takes {
+    let (mut validated, mut bytes) = (Object::default(), 0);
+    for input in declared {
         let name = input.name.value.as_str();
-        let value = match (given.get(name), &input.default) {
+        let value = match (provided.get(name), &input.default) {
             (Some(value), _) => Some(value.clone()),
             (None, Some(default)) => Some(
                 default
@@ -96,20 +96,20 @@ fn checked(takes: &[Input], given: &Object, contexts: &Object) -> Result<Value, 
             }
             (None, None) => None,
         };
-        let value = typed(&input.kind, value).map_err(|why| format!("inputs.{name}: {why}"))?;
+        let value = convert_to_type(&input.kind, value).map_err(|why| format!("inputs.{name}: {why}"))?;
         bytes += name.len() + value.as_text().len();
         if bytes > MAX_BYTES {
             return Err(format!("inputs: more than {MAX_BYTES} bytes in total"));
         }
-        made.insert(name, value);
+        validated.insert(name, value);
     }
-    Ok(Value::Object(made.into()))
+    Ok(Value::Object(validated.into()))
 }
 
 /// Converts a value to the input's type. A missing value becomes the type's empty value.
-fn typed(kind: &InputKind, value: Option<Value>) -> Result<Value, String> {
+fn convert_to_type(kind: &InputKind, value: Option<Value>) -> Result<Value, String> {
     let text = value.as_ref().map(|value| value.as_text().to_string());
-    let shown = || cut(text.as_deref().unwrap_or_default());
+    let shown = || excerpt(text.as_deref().unwrap_or_default());
     match (kind, &value) {
         (_, Some(Value::Array(_) | Value::Object(_))) => {
             Err("expected a single value, found a list or a map".to_owned())

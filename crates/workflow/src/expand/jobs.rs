@@ -15,25 +15,25 @@ use domain::{
 use self::steps::ConvertedJob;
 use super::needs::{depends_on_attempt, depends_on_needs};
 use super::permissions::{self, PERMISSIONS};
-use super::{Mint, Spec, cache_mode, concurrency, size_of_job};
-use crate::compile::{Unfolding, spec};
-use crate::complaints::Complaints;
+use super::{Mint, Spec, cache_mode, evaluate_concurrency, size_of_job};
+use crate::compile::{ActionInliner, compile_job};
 use crate::contexts::CACHE_MODE;
-use crate::diagnostic::{Diagnostic, cut};
+use crate::diagnostic::{Diagnostic, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Environment, Object, Status, Value, to_json};
+use crate::file_cache::FileTracker;
 use crate::graph::{Before, job_runs};
-use crate::library::Used;
 use crate::model::{Job, Work, Workflow};
 use crate::variants::{Variant, variants};
 
-/// How the errors about a run's size go on after the path.
+/// The start of every error about a run's size, after the path.
 pub(super) const TOO_LARGE: &str = "the run takes";
 /// In bytes, for the contexts of one job.
-const MAX_CONTEXTS: usize = 64 * 1024;
+const MAX_CONTEXTS_BYTES: usize = 64 * 1024;
 
 /// A workflow, and where its jobs belong in the run.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct WorkflowScope<'a> {
     pub(super) path: &'a str,
     pub(super) bytes: &'a [u8],
     pub(super) workflow: &'a Workflow,
@@ -49,10 +49,10 @@ pub(super) struct Place<'a> {
 }
 
 /// Collects the jobs and specifications of one run.
-pub(super) struct Builder<'a> {
+pub(super) struct RunBuilder<'a> {
     /// The run's workflow file.
     path: &'a str,
-    files: Used<'a>,
+    files: FileTracker<'a>,
     mint: &'a dyn Mint,
     /// See [`crate::contexts::Facts::labels`].
     labels: &'a BTreeSet<String>,
@@ -70,10 +70,10 @@ pub(super) struct Builder<'a> {
     called: HashMap<String, Rc<Result<Workflow, String>>>,
 }
 
-impl<'a> Builder<'a> {
+impl<'a> RunBuilder<'a> {
     pub(super) fn new(
         path: &'a str,
-        files: Used<'a>,
+        files: FileTracker<'a>,
         mint: &'a dyn Mint,
         labels: &'a BTreeSet<String>,
     ) -> Self {
@@ -93,38 +93,43 @@ impl<'a> Builder<'a> {
     }
 
     /// The jobs, their specifications, and the actions of other repositories that they use.
-    pub(super) fn made(self) -> (Vec<NewJob>, Vec<SpecBytes>, Vec<PinnedAction>) {
+    pub(super) fn finish(self) -> (Vec<NewJob>, Vec<SpecBytes>, Vec<PinnedAction>) {
         (self.jobs, self.specs, self.files.pinned())
     }
 
     /// Adds all jobs of a workflow.
-    pub(super) fn workflow(&mut self, place: &Place<'_>) -> Result<(), String> {
+    pub(super) fn add_workflow(&mut self, scope: &WorkflowScope<'_>) -> Result<(), String> {
         let base = self.jobs.len();
-        for job in &place.workflow.jobs {
-            let key = format!("{}{}", place.prefix, job.id.value);
-            self.push(NewJob { group: place.group, ..NewJob::named(&key) })?;
+        for job in &scope.workflow.jobs {
+            let key = format!("{}{}", scope.prefix, job.id.value);
+            self.push(NewJob { group: scope.group, ..NewJob::named(&key) })?;
         }
-        let index = |id: &str| place.workflow.jobs.iter().position(|job| job.id.value == id);
-        for (number, job) in place.workflow.jobs.iter().enumerate() {
+        let index = |id: &str| scope.workflow.jobs.iter().position(|job| job.id.value == id);
+        for (number, job) in scope.workflow.jobs.iter().enumerate() {
             let needs = job.needs.iter().filter_map(|need| index(&need.value));
             self.jobs[base + number].needs = needs.map(|need| (base + need) as u16).collect();
-            self.job(base + number, job, place)?;
-            self.count(base + number)?;
+            self.expand_job(base + number, job, scope)?;
+            self.check_size(base + number)?;
         }
         Ok(())
     }
 
-    /// Adds one job that was undecided before. It comes first.
-    pub(super) fn only(&mut self, job: &Job, place: &Place<'_>, lasting: bool) -> Result<(), String> {
-        self.push(NewJob { lasting, ..NewJob::named(&format!("{}{}", place.prefix, job.id.value)) })?;
-        self.decided(0, job, place)
+    /// Adds a job whose decision was deferred, at index 0.
+    pub(super) fn add_decided_job(
+        &mut self,
+        job: &Job,
+        scope: &WorkflowScope<'_>,
+        lasting: bool,
+    ) -> Result<(), String> {
+        self.push(NewJob { lasting, ..NewJob::named(&format!("{}{}", scope.prefix, job.id.value)) })?;
+        self.expand_matrix(0, job, scope)
     }
 
     fn push(&mut self, job: NewJob) -> Result<usize, String> {
         if self.jobs.len() >= limits::MAX_JOBS_PER_RUN {
-            let most = limits::MAX_JOBS_PER_RUN;
+            let max = limits::MAX_JOBS_PER_RUN;
             return Err(format!(
-                "{}: {TOO_LARGE} more than {most} jobs, those of matrices included",
+                "{}: {TOO_LARGE} more than {max} jobs, those of matrices included",
                 self.path
             ));
         }
@@ -134,19 +139,19 @@ impl<'a> Builder<'a> {
     }
 
     /// Stops a run early whose jobs are far too large. Whether it fits exactly is checked when it is complete.
-    fn count(&mut self, index: usize) -> Result<(), String> {
+    fn check_size(&mut self, index: usize) -> Result<(), String> {
         let job = &self.jobs[index];
         let group = job.concurrency.as_ref().map_or(0, |concurrency| concurrency.group.len());
         self.job_bytes += size_of_job(job) + group + job.environment.as_ref().map_or(0, String::len);
         if self.job_bytes > 4 * limits::MAX_SPEC_BYTES {
-            return Err(too_large(self.path, self.bytes + self.job_bytes));
+            return Err(too_large_error(self.path, self.bytes + self.job_bytes));
         }
         Ok(())
     }
 
-    fn job(&mut self, index: usize, job: &Job, place: &Place<'_>) -> Result<(), String> {
+    fn expand_job(&mut self, index: usize, job: &Job, scope: &WorkflowScope<'_>) -> Result<(), String> {
         if !job.needs.is_empty() && depends_on_needs(job) || depends_on_attempt(job) {
-            return self.undecided(index, job, place);
+            return self.defer_job(index, job, scope);
         }
         let condition =
             job.condition.as_ref().map(|found| found.expression.text().trim().to_ascii_lowercase());
@@ -155,90 +160,91 @@ impl<'a> Builder<'a> {
             Some("failure()") => Condition::Failure,
             Some("always()") => Condition::Always,
             // No job comes before this one, so its condition can be decided now.
-            Some(_) => match self.runs_now(job, place)? {
+            Some(_) => match self.runs_now(job, scope)? {
                 true => Condition::Always,
                 false => Condition::Never,
             },
         };
-        self.jobs[index].lasting = self.lasts(job, place)?;
+        self.jobs[index].lasting = self.runs_after_cancel(job, scope)?;
         if self.jobs[index].condition == Condition::Never {
             let written = job.condition.as_ref().map(|found| found.written.as_str()).unwrap_or_default();
-            self.jobs[index].skipped = is_false(written).into();
-            self.jobs[index].name = shown_name(job);
-            self.jobs[index].spec = self.spec(Spec::Job(&JobSpec::default()))?;
+            self.jobs[index].skipped = false_condition_reason(written).into();
+            self.jobs[index].name = display_name(job);
+            self.jobs[index].spec = self.intern_spec(Spec::Job(&JobSpec::default()))?;
             return Ok(());
         }
-        self.decided(index, job, place)
+        self.expand_matrix(index, job, scope)
     }
 
-    fn runs_now(&self, job: &Job, place: &Place<'_>) -> Result<bool, String> {
-        runs(job, &Before::default(), place.contexts).map_err(|found| format!("{}:{found}", place.path))
+    fn runs_now(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, String> {
+        condition_holds(job, &Before::default(), scope.contexts)
+            .map_err(|found| format!("{}:{found}", scope.path))
     }
 
     /// Whether the job also runs if the run is cancelled.
-    fn lasts(&self, job: &Job, place: &Place<'_>) -> Result<bool, String> {
+    fn runs_after_cancel(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, String> {
         let cancelled = Before { jobs: Vec::new(), cancelled: true };
-        runs(job, &cancelled, place.contexts).map_err(|found| format!("{}:{found}", place.path))
+        condition_holds(job, &cancelled, scope.contexts).map_err(|found| format!("{}:{found}", scope.path))
     }
 
-    fn undecided(&mut self, index: usize, job: &Job, place: &Place<'_>) -> Result<(), String> {
-        let own = (format!("./{}", place.path), String::from_utf8_lossy(place.bytes).into_owned());
-        // Only the files of this job, because all jobs of the run together have limited room.
-        let used = self.files.anew();
+    fn defer_job(&mut self, index: usize, job: &Job, scope: &WorkflowScope<'_>) -> Result<(), String> {
+        let own = (format!("./{}", scope.path), String::from_utf8_lossy(scope.bytes).into_owned());
+        // Store only this job's files, because the size of a run is limited.
+        let used = self.files.fresh();
         match &job.work {
             Work::Steps(work) => {
-                let mut unfolding = Unfolding::new(&used, place.source);
-                let spec = spec(place.workflow, job, work, &mut unfolding, &mut Complaints::default());
+                let mut inliner = ActionInliner::new(&used, scope.source);
+                let spec = compile_job(scope.workflow, job, work, &mut inliner, &mut Diagnostics::default());
                 // An older leader could not decide the job if it cannot read this.
                 self.mint.encode(Spec::Job(&spec))?;
             }
-            Work::Call(call) => calls::record(call, place.source, &used, place.depth),
+            Work::Call(call) => calls::record_called_files(call, scope.source, &used, scope.depth),
         }
-        self.files.add_pins_of(&used);
-        let mut files = used.all();
+        self.files.merge_pins(&used);
+        let mut files = used.stored_entries();
         files.retain(|(path, _)| *path != own.0);
         files.insert(0, own);
-        let undecided = Undecided { path: place.path.to_owned(), files };
-        let spec = self.spec(Spec::Undecided(&undecided))?;
-        let contexts = contexts_of(place.contexts)?;
-        let name = shown_name(job);
+        let undecided = Undecided { path: scope.path.to_owned(), files };
+        let spec = self.intern_spec(Spec::Undecided(&undecided))?;
+        let contexts = encode_contexts(scope.contexts)?;
+        let name = display_name(job);
         let new = &mut self.jobs[index];
         (new.form, new.name, new.spec, new.contexts) = (JobForm::Undecided, name, spec, contexts);
         Ok(())
     }
 
-    fn decided(&mut self, index: usize, job: &Job, place: &Place<'_>) -> Result<(), String> {
-        let at = |found: Diagnostic| format!("{}:{found}", place.path);
-        let made = variants(job, place.contexts).map_err(at)?;
-        let Some(first) = made.first() else {
-            return Err(format!("{}: the matrix of a job has no combinations", place.path));
+    fn expand_matrix(&mut self, index: usize, job: &Job, scope: &WorkflowScope<'_>) -> Result<(), String> {
+        let at = |found: Diagnostic| format!("{}:{found}", scope.path);
+        let expanded = variants(job, scope.contexts).map_err(at)?;
+        let Some(first) = expanded.first() else {
+            return Err(format!("{}: the matrix of a job has no combinations", scope.path));
         };
         if !matches!(first.contexts.get("matrix"), Some(Value::Object(_))) {
-            return self.one(index, job, place, first);
+            return self.expand_variant(index, job, scope, first);
         }
         let strategy = first.contexts.get("strategy").cloned().unwrap_or(Value::Null);
         let of = |name: &str| crate::contexts::of(&strategy, &[name]);
         let max_parallel = of("max-parallel").parse::<u16>().unwrap_or(0);
         // A limit equal to the number of jobs is no limit.
-        let max_parallel = if usize::from(max_parallel) >= made.len() { 0 } else { max_parallel };
-        let spec = self.spec(Spec::Group(&GroupSpec::default()))?;
+        let max_parallel = if usize::from(max_parallel) >= expanded.len() { 0 } else { max_parallel };
+        let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
         let key = self.jobs[index].key.clone();
         let group = &mut self.jobs[index];
-        (group.name, group.spec) = (shown_name(job), spec);
+        (group.name, group.spec) = (display_name(job), spec);
         group.form = JobForm::Group { fail_fast: of("fail-fast") == "true", max_parallel };
-        for variant in &made {
-            let key = self.free_key(&key, variant);
+        for variant in &expanded {
+            let key = self.unique_key(&key, variant);
             let member = self.push(NewJob { group: Some(index as u16), ..NewJob::named(&key) })?;
-            self.one(member, job, place, variant)?;
-            self.count(member)?;
+            self.expand_variant(member, job, scope, variant)?;
+            self.check_size(member)?;
         }
         Ok(())
     }
 
     /// A unique key: the group's key and the values of this combination.
-    fn free_key(&self, key: &str, variant: &Variant) -> String {
+    fn unique_key(&self, key: &str, variant: &Variant) -> String {
         let shown = match variant.contexts.get("matrix") {
-            Some(Value::Object(matrix)) => crate::matrix::shown(matrix),
+            Some(Value::Object(matrix)) => crate::matrix::name_suffix(matrix),
             _ => String::new(),
         };
         let wanted: String = format!("{key} {shown}").chars().take(200).collect();
@@ -246,25 +252,32 @@ impl<'a> Builder<'a> {
         (0..).map(numbered).find(|key| !self.keys.contains(key)).unwrap_or(wanted.clone())
     }
 
-    fn one(&mut self, index: usize, job: &Job, place: &Place<'_>, variant: &Variant) -> Result<(), String> {
-        let at = |found: Diagnostic| format!("{}:{found}", place.path);
+    fn expand_variant(
+        &mut self,
+        index: usize,
+        job: &Job,
+        scope: &WorkflowScope<'_>,
+        variant: &Variant,
+    ) -> Result<(), String> {
+        let at = |found: Diagnostic| format!("{}:{found}", scope.path);
         self.jobs[index].name.clone_from(&variant.name);
-        let permissions = permissions::of(job, place.workflow, place.contexts, !place.prefix.is_empty());
-        let cache_mode = cache_mode::of_job(job, place.workflow, place.contexts);
+        let permissions =
+            permissions::effective_levels(job, scope.workflow, scope.contexts, !scope.prefix.is_empty());
+        let cache_mode = cache_mode::effective_mode(job, scope.workflow, scope.contexts);
         let rights = [(PERMISSIONS, permissions), (CACHE_MODE, cache_mode)];
         let rights = Vec::from_iter(rights.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        self.jobs[index].contexts = contexts_of(&variant.contexts.with(rights.clone()))?;
+        self.jobs[index].contexts = encode_contexts(&variant.contexts.with(rights.clone()))?;
         if let Some(found) = &job.concurrency {
-            self.jobs[index].concurrency = concurrency(found, &variant.contexts).map_err(at)?;
+            self.jobs[index].concurrency = evaluate_concurrency(found, &variant.contexts).map_err(at)?;
         }
         match &job.work {
-            Work::Steps(work) => self.steps(index, job, work, place, variant),
-            Work::Call(call) => self.call(index, call, place, variant, rights),
+            Work::Steps(work) => self.expand_steps(index, job, work, scope, variant),
+            Work::Call(call) => self.expand_call(index, call, scope, variant, rights),
         }
     }
 
     /// Adds a specification and returns its index. Equal ones are stored once.
-    fn spec(&mut self, spec: Spec<'_>) -> Result<u16, String> {
+    fn intern_spec(&mut self, spec: Spec<'_>) -> Result<u16, String> {
         let bytes = SpecBytes(self.mint.encode(spec)?.into());
         if let Some(known) = self.specs.iter().position(|other| *other == bytes) {
             return Ok(known as u16);
@@ -272,7 +285,7 @@ impl<'a> Builder<'a> {
         self.bytes += bytes.0.len();
         // Stop here, so that memory use is limited, too.
         if self.bytes > limits::MAX_SPEC_BYTES {
-            return Err(too_large(self.path, self.bytes));
+            return Err(too_large_error(self.path, self.bytes));
         }
         self.specs.push(bytes);
         Ok((self.specs.len() - 1) as u16)
@@ -280,7 +293,7 @@ impl<'a> Builder<'a> {
 }
 
 /// Whether a job runs after these earlier jobs. Without a condition, it runs if they succeeded.
-pub(super) fn runs(job: &Job, before: &Before<'_>, contexts: &Object) -> Result<bool, Diagnostic> {
+pub(super) fn condition_holds(job: &Job, before: &Before<'_>, contexts: &Object) -> Result<bool, Diagnostic> {
     match &job.condition {
         Some(condition) => job_runs(condition, before, contexts),
         None => before.status(Status::Success, &[]).map_err(|why| job.id.at.invalid(why)),
@@ -288,38 +301,38 @@ pub(super) fn runs(job: &Job, before: &Before<'_>, contexts: &Object) -> Result<
 }
 
 /// The error for a run that is larger than the cluster accepts.
-pub(super) fn too_large(path: &str, bytes: usize) -> String {
+pub(super) fn too_large_error(path: &str, bytes: usize) -> String {
     format!("{path}: {TOO_LARGE} {bytes} bytes, the limit is {}", limits::MAX_SPEC_BYTES)
 }
 
 /// The name written in the file, or the id if the name is an expression or missing.
-fn shown_name(job: &Job) -> String {
+fn display_name(job: &Job) -> String {
     let name = job.name.as_ref().and_then(|name| name.value.known());
     name.unwrap_or(&job.id.value).clone()
 }
 
 /// The reason shown for a job that is skipped because of its condition.
-pub(super) fn is_false(condition: &str) -> String {
+pub(super) fn false_condition_reason(condition: &str) -> String {
     match condition.trim() {
         "false" => "its `if` is false".to_owned(),
-        condition => format!("{} is false", cut(condition)),
+        condition => format!("{} is false", excerpt(condition)),
     }
 }
 
 /// What differs between jobs, as JSON: the contexts `matrix`, `strategy`, `inputs` and `secrets`, the permissions of the
 /// token, and the cache mode.
-fn contexts_of(contexts: &Object) -> Result<String, String> {
-    let mut kept = Object::default();
+fn encode_contexts(contexts: &Object) -> Result<String, String> {
+    let mut stored = Object::default();
     for (name, value) in contexts.iter() {
         let empty = matches!(value, Value::Null)
             || matches!(value, Value::Object(object) if object.is_empty() && !matches!(name, "secrets" | PERMISSIONS));
         if matches!(name, "matrix" | "strategy" | "inputs" | "secrets" | PERMISSIONS | CACHE_MODE) && !empty {
-            kept.insert(name, value.clone());
+            stored.insert(name, value.clone());
         }
     }
-    if kept.is_empty() {
+    if stored.is_empty() {
         return Ok(String::new());
     }
-    to_json(&Value::Object(Arc::new(kept)), MAX_CONTEXTS)
-        .ok_or_else(|| format!("the matrix and inputs of a job are larger than {MAX_CONTEXTS} bytes"))
+    to_json(&Value::Object(Arc::new(stored)), MAX_CONTEXTS_BYTES)
+        .ok_or_else(|| format!("the matrix and inputs of a job are larger than {MAX_CONTEXTS_BYTES} bytes"))
 }

@@ -17,24 +17,24 @@ pub use decide::{Asked, decide};
 pub use inputs::with_inputs;
 pub use triggers::triggers;
 
-use crate::compile::lint_of;
+use crate::compile::lint_with_warnings;
 use crate::contexts::{self, Facts};
-use crate::diagnostic::cut_at;
-use crate::events::{Happened, held_back as held_back_by};
+use crate::diagnostic::truncate;
+use crate::events::{TriggerEvent, held_back as held_back_by};
 use crate::expression::{NoEnvironment, Object, Value};
-use crate::library::{Library, Used};
+use crate::file_cache::{FileCache, FileTracker};
 use crate::model::{Dynamic, Files, Queue, Workflow};
-use jobs::Builder;
+use jobs::RunBuilder;
 
 /// In bytes. A failed run with a longer workflow name shows the path instead, because the name may be why it
 /// failed.
 const MAX_SHOWN_NAME: usize = 200;
 
 /// In characters. An error may quote long parts of the file.
-const MAX_ERROR: usize = 16 * 1024;
+const MAX_ERROR_CHARS: usize = 16 * 1024;
 
 /// Errors shown with a failed run.
-const MAX_LINES: usize = 20;
+const MAX_ERROR_LINES: usize = 20;
 
 /// A specification to be encoded and stored.
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +45,7 @@ pub enum Spec<'a> {
     Undecided(&'a Undecided),
 }
 
-/// Creates what needs randomness or an encoding, which this crate does not have.
+/// Provides run ids and encoding, so that this crate stays pure.
 pub trait Mint {
     fn run_id(&mut self) -> RunId;
     /// What the jobs of a new run see as `github.run_id`.
@@ -56,7 +56,7 @@ pub trait Mint {
     fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, String>;
 }
 
-/// An event, and what can be looked up about it.
+/// An event, with access to its repository's files and changed paths.
 #[derive(Clone, Copy)]
 pub struct Occasion<'a> {
     /// Includes the commit.
@@ -80,13 +80,13 @@ pub struct Occasion<'a> {
 ///
 /// With `only_path`, there is always a run, except for `workflow_run` events. It has failed if the workflow
 /// does not exist or does not accept the event.
-pub fn expand(files: &[(String, Vec<u8>)], occasion: &Occasion<'_>, mint: &mut dyn Mint) -> Vec<NewRun> {
-    let only = occasion.only_path;
-    let (library, payload) = (Library::new(occasion.files), contexts::payload(occasion.event));
+pub fn expand(files: &[(String, Vec<u8>)], input: &Occasion<'_>, mint: &mut dyn Mint) -> Vec<NewRun> {
+    let only = input.only_path;
+    let (cache, payload) = (FileCache::new(input.files), contexts::payload(input.event));
     if only.is_empty() {
         let mut runs = Vec::new();
         for (path, bytes) in files {
-            runs.extend(run_of(path, bytes, &library, runs.len(), occasion, &payload, mint).ok());
+            runs.extend(expand_file(path, bytes, &cache, runs.len(), input, &payload, mint).ok());
         }
         return runs;
     }
@@ -96,10 +96,10 @@ pub fn expand(files: &[(String, Vec<u8>)], occasion: &Occasion<'_>, mint: &mut d
         let why = format!("there is no workflow {only} at this commit. Available: {there}");
         return vec![NewRun::failed(mint.run_id(), only.to_owned(), why)];
     };
-    match run_of(path, bytes, &library, 0, occasion, &payload, mint) {
+    match expand_file(path, bytes, &cache, 0, input, &payload, mint) {
         Ok(run) => vec![run],
         // Nobody requested this run, and the workflow's filters may exclude it.
-        Err(_) if occasion.event.kind == EventKind::WorkflowRun => Vec::new(),
+        Err(_) if input.event.kind == EventKind::WorkflowRun => Vec::new(),
         Err(why) => {
             vec![NewRun::failed(mint.run_id(), path.clone(), format!("{path}: not run, because {why}"))]
         }
@@ -109,28 +109,28 @@ pub fn expand(files: &[(String, Vec<u8>)], occasion: &Occasion<'_>, mint: &mut d
 /// Why a run of a valid workflow would be too large, if that shows without an event.
 #[must_use]
 pub fn too_large((path, bytes): (&str, &[u8]), files: &dyn Files, mint: &dyn Mint) -> Option<String> {
-    let library = Library::new(files);
-    let files = Used::new(&library);
-    let workflow = lint_of(bytes, None, &files).0.ok()?;
+    let cache = FileCache::new(files);
+    let files = FileTracker::new(&cache);
+    let workflow = lint_with_warnings(bytes, None, &files).0.ok()?;
     let (event, facts) = (Event::of(EventKind::Push), Facts::default());
-    let occasion =
+    let input =
         Occasion { event: &event, only_path: "", facts: &facts, files: &crate::NoFiles, changed: &|| None };
     let run = new_run(
         RunId(0),
         1,
         ParsedFile { path, bytes, workflow: &workflow, files },
-        &occasion,
+        &input,
         &contexts::payload(&event),
         mint,
     );
-    let why = run.and_then(small_enough).err()?;
+    let why = run.and_then(check_run_size).err()?;
     Some(why.strip_prefix(&format!("{path}: "))?.to_owned()).filter(|why| why.starts_with(jobs::TOO_LARGE))
 }
 
 /// Why an event does not start a valid workflow. None if it does.
 #[must_use]
-pub fn held_back(workflow: &Workflow, occasion: &Occasion<'_>) -> Option<String> {
-    wanted(workflow, occasion, &contexts::payload(occasion.event)).unwrap_or_else(Some)
+pub fn held_back(workflow: &Workflow, input: &Occasion<'_>) -> Option<String> {
+    match_triggers(workflow, input, &contexts::payload(input.event)).unwrap_or_else(Some)
 }
 
 /// Whether `wanted` names the workflow at `path`: by the whole path or by the file name.
@@ -139,42 +139,44 @@ pub fn is_at(path: &str, wanted: &str) -> bool {
     path == wanted || path.rsplit_once('/').is_some_and(|(_, name)| name == wanted)
 }
 
-fn run_of(
+fn expand_file(
     path: &str,
     bytes: &[u8],
-    library: &Library<'_>,
+    cache: &FileCache<'_>,
     before: usize,
-    occasion: &Occasion<'_>,
+    input: &Occasion<'_>,
     payload: &Value,
     mint: &mut dyn Mint,
 ) -> Result<NewRun, String> {
-    let files = Used::new(library);
-    let (found, warnings) = lint_of(bytes, None, &files);
+    let files = FileTracker::new(cache);
+    let (found, warnings) = lint_with_warnings(bytes, None, &files);
     match found {
-        Ok(workflow) => match wanted(&workflow, occasion, payload) {
+        Ok(workflow) => match match_triggers(&workflow, input, payload) {
             Ok(Some(why)) => Err(why),
             Ok(None) => {
                 let id = mint.run_id();
                 let own =
-                    occasion.facts.run_numbers.iter().find(|(of, _)| of == path).map(|(_, number)| *number);
-                let number = match occasion.facts.run_number {
+                    input.facts.run_numbers.iter().find(|(of, _)| of == path).map(|(_, number)| *number);
+                let number = match input.facts.run_number {
                     0 => 0,
                     first => own.unwrap_or(first + before as u64),
                 };
-                let made = new_run(
+                let created = new_run(
                     id,
                     number,
                     ParsedFile { path, bytes, workflow: &workflow, files },
-                    occasion,
+                    input,
                     payload,
                     mint,
                 );
-                let mut said = shortened(payload);
-                said.extend(warnings.iter().map(|one| format!("{path}:{one}")));
-                let run = made.and_then(small_enough).map(|run| NewRun { warnings: said.into(), ..run });
+                let mut notices = truncation_warnings(payload);
+                notices.extend(warnings.iter().map(|one| format!("{path}:{one}")));
+                let run =
+                    created.and_then(check_run_size).map(|run| NewRun { warnings: notices.into(), ..run });
                 Ok(run.unwrap_or_else(|why| {
-                    let name = Some(name_of(&workflow, path)).filter(|name| name.len() <= MAX_SHOWN_NAME);
-                    let failed = NewRun::failed(id, path.to_owned(), cut_at(&why, MAX_ERROR));
+                    let name =
+                        Some(workflow_name(&workflow, path)).filter(|name| name.len() <= MAX_SHOWN_NAME);
+                    let failed = NewRun::failed(id, path.to_owned(), truncate(&why, MAX_ERROR_CHARS));
                     NewRun { name: name.unwrap_or_else(|| path.to_owned()), ..failed }
                 }))
             }
@@ -182,13 +184,14 @@ fn run_of(
         },
         // The push that brought the file has already reported its errors. Events that are about something
         // else, such as a comment, report them only if the workflow listens for them.
-        Err(_) if !reports_all(occasion.event.kind) && !listens(bytes, occasion, payload) => {
+        Err(_) if !reports_all_errors(input.event.kind) && !has_matching_trigger(bytes, input, payload) => {
             Err("the workflow cannot be read".to_owned())
         }
         // Errors are reported even if the file is only called by other workflows.
         Err(found) => {
-            let mut lines: Vec<_> = found.iter().take(MAX_LINES).map(|one| format!("{path}:{one}")).collect();
-            if found.len() > MAX_LINES {
+            let mut lines: Vec<_> =
+                found.iter().take(MAX_ERROR_LINES).map(|one| format!("{path}:{one}")).collect();
+            if found.len() > MAX_ERROR_LINES {
                 lines
                     .push(format!("{path}: more errors are not shown; run troupe workflow lint to see them"));
             }
@@ -198,7 +201,7 @@ fn run_of(
 }
 
 /// The warning for an event whose payload was shortened because it was too large.
-fn shortened(payload: &Value) -> Vec<String> {
+fn truncation_warnings(payload: &Value) -> Vec<String> {
     let Value::Object(payload) = payload else { return Vec::new() };
     let Some(Value::Array(lists)) = payload.get("shortened") else { return Vec::new() };
     let lists: Vec<_> = lists.items.iter().map(|list| list.as_text().to_string()).collect();
@@ -206,14 +209,18 @@ fn shortened(payload: &Value) -> Vec<String> {
     vec![format!("{why}: {}", lists.join(", "))]
 }
 
-fn name_of(workflow: &Workflow, path: &str) -> String {
+fn workflow_name(workflow: &Workflow, path: &str) -> String {
     let name = workflow.name.as_ref().map(|name| name.value.clone()).filter(|name| !name.is_empty());
     name.unwrap_or_else(|| path.to_owned())
 }
 
 /// Why an event does not start a workflow. None if it does.
-fn wanted(workflow: &Workflow, occasion: &Occasion<'_>, payload: &Value) -> Result<Option<String>, String> {
-    let event = occasion.event;
+fn match_triggers(
+    workflow: &Workflow,
+    input: &Occasion<'_>,
+    payload: &Value,
+) -> Result<Option<String>, String> {
+    let event = input.event;
     let action = contexts::of(payload, &["action"]);
     let git_ref = match event.kind {
         EventKind::PullRequest | EventKind::PullRequestTarget => event.base_ref.clone(),
@@ -227,8 +234,8 @@ fn wanted(workflow: &Workflow, occasion: &Occasion<'_>, payload: &Value) -> Resu
     let filtered = |one: &crate::model::Trigger| one.paths.only.is_some() || one.paths.ignored.is_some();
     let asks_for_paths =
         workflow.on.iter().any(|one| one.event.value == event.kind.as_str() && filtered(one));
-    let changed = if asks_for_paths { (occasion.changed)() } else { None };
-    let happened = Happened {
+    let changed = if asks_for_paths { (input.changed)() } else { None };
+    let trigger_event = TriggerEvent {
         event: event.kind.as_str(),
         action: &action,
         git_ref: &git_ref,
@@ -237,29 +244,29 @@ fn wanted(workflow: &Workflow, occasion: &Occasion<'_>, payload: &Value) -> Resu
     };
     let mut why = None;
     for trigger in &workflow.on {
-        let held_back = held_back_by(trigger, &happened).map_err(|error| error.to_string())?;
+        let held_back = held_back_by(trigger, &trigger_event).map_err(|error| error.to_string())?;
         match held_back {
             None => return Ok(None),
-            Some(found) if trigger.event.value == happened.event => why = Some(found),
+            Some(found) if trigger.event.value == trigger_event.event => why = Some(found),
             Some(_) => {}
         }
     }
     let names =
         || workflow.on.iter().map(|trigger| trigger.event.value.as_str()).collect::<Vec<_>>().join(", ");
-    Ok(why.or_else(|| Some(format!("\"on\" has no {}; it has: {}", happened.event, names()))))
+    Ok(why.or_else(|| Some(format!("\"on\" has no {}; it has: {}", trigger_event.event, names()))))
 }
 
 /// Whether the event reports the errors of all workflow files: it may have brought them, or a person waits for
 /// its runs.
-fn reports_all(kind: EventKind) -> bool {
+fn reports_all_errors(kind: EventKind) -> bool {
     use EventKind::{PullRequest, Push, RepositoryDispatch, Schedule, WorkflowDispatch};
     matches!(kind, Push | PullRequest | WorkflowDispatch | RepositoryDispatch | Schedule)
 }
 
 /// Whether a workflow with errors still seems to listen for this event.
-fn listens(bytes: &[u8], occasion: &Occasion<'_>, payload: &Value) -> bool {
+fn has_matching_trigger(bytes: &[u8], input: &Occasion<'_>, payload: &Value) -> bool {
     let (read, _) = crate::read::read_all(bytes);
-    read.is_some_and(|(workflow, _)| matches!(wanted(&workflow, occasion, payload), Ok(None)))
+    read.is_some_and(|(workflow, _)| matches!(match_triggers(&workflow, input, payload), Ok(None)))
 }
 
 struct ParsedFile<'a> {
@@ -267,47 +274,47 @@ struct ParsedFile<'a> {
     bytes: &'a [u8],
     workflow: &'a Workflow,
     /// The actions and workflows that it uses.
-    files: Used<'a>,
+    files: FileTracker<'a>,
 }
 
 fn new_run(
     id: RunId,
     run_number: u64,
     file: ParsedFile<'_>,
-    occasion: &Occasion<'_>,
+    input: &Occasion<'_>,
     payload: &Value,
     mint: &dyn Mint,
 ) -> Result<NewRun, String> {
     let ParsedFile { path, bytes, workflow, files } = file;
-    let name = name_of(workflow, path);
+    let name = workflow_name(workflow, path);
     let facts = Facts {
         workflow: name.clone(),
         run_id: mint.github_run_id(id),
         run_number,
         path: path.to_owned(),
-        ..occasion.facts.clone()
+        ..input.facts.clone()
     };
     let mut known = Object::default();
     known.insert(
         "github",
-        Value::Object(contexts::github_with(occasion.event, payload.clone(), &facts).into()),
+        Value::Object(contexts::github_with_payload(input.event, payload.clone(), &facts).into()),
     );
     known.insert(
         "inputs",
-        inputs::of_event(workflow, occasion.event).map_err(|why| format!("{path}: {why}"))?,
+        inputs::dispatch_inputs(workflow, input.event).map_err(|why| format!("{path}: {why}"))?,
     );
     known.insert("vars", facts.vars());
     let at = |found: crate::Diagnostic| format!("{path}:{found}");
     let title = match &workflow.run_name {
-        Some(found) => values::text(found, &known).map_err(at)?,
+        Some(found) => values::evaluate_text(found, &known).map_err(at)?,
         None => String::new(),
     };
     // A title has one line, even if the expression gives a whole commit message.
-    let title = title.trim().lines().next().unwrap_or(&occasion.event.title).to_owned();
+    let title = title.trim().lines().next().unwrap_or(&input.event.title).to_owned();
     let concurrency =
-        workflow.concurrency.as_ref().map(|one| concurrency(one, &known)).transpose().map_err(at)?;
-    let mut builder = Builder::new(path, files, mint, &facts.labels);
-    builder.workflow(&jobs::Place {
+        workflow.concurrency.as_ref().map(|one| evaluate_concurrency(one, &known)).transpose().map_err(at)?;
+    let mut builder = RunBuilder::new(path, files, mint, &facts.labels);
+    builder.add_workflow(&jobs::WorkflowScope {
         path,
         bytes,
         workflow,
@@ -317,7 +324,7 @@ fn new_run(
         depth: 1,
         source: None,
     })?;
-    let (jobs, specs, actions) = builder.made();
+    let (jobs, specs, actions) = builder.finish();
     Ok(NewRun {
         id,
         name,
@@ -333,18 +340,18 @@ fn new_run(
 }
 
 /// None if the group's name is empty after evaluation.
-fn concurrency(
+fn evaluate_concurrency(
     found: &crate::model::Concurrency,
     contexts: &Object,
 ) -> Result<Option<Concurrency>, crate::Diagnostic> {
-    let group = values::text(&found.group, contexts)?;
+    let group = values::evaluate_text(&found.group, contexts)?;
     let cancel_in_progress = match &found.cancel_in_progress {
         None => false,
-        Some(flag) => values::flag(flag, contexts)?,
+        Some(flag) => values::evaluate_bool(flag, contexts)?,
     };
     let queue_all = found.queue == Queue::Max;
     if queue_all && cancel_in_progress {
-        return Err(found.group.at.invalid(crate::model::BOTH));
+        return Err(found.group.at.invalid(crate::model::QUEUE_AND_CANCEL_CONFLICT));
     }
     Ok((!group.is_empty()).then_some(Concurrency { group, cancel_in_progress, queue_all }))
 }
@@ -356,22 +363,22 @@ fn size_of_job(job: &domain::NewJob) -> usize {
 }
 
 /// Refuses a run that is too large for the cluster here, so that the person who pushed sees the error.
-fn small_enough(run: NewRun) -> Result<NewRun, String> {
+fn check_run_size(run: NewRun) -> Result<NewRun, String> {
     let specs: usize = run.specs.iter().map(|spec: &SpecBytes| spec.0.len()).sum();
     let bytes = run.name.len() + specs + run.jobs.iter().map(size_of_job).sum::<usize>();
     if bytes <= limits::MAX_SPEC_BYTES {
         return Ok(run);
     }
-    Err(jobs::too_large(&run.path, bytes))
+    Err(jobs::too_large_error(&run.path, bytes))
 }
 
 /// Evaluates a text. Status functions and `hashFiles` are not available.
-pub(crate) fn resolved(
+pub(crate) fn evaluate_dynamic(
     found: &crate::model::Located<Dynamic<String>>,
     contexts: &Object,
 ) -> Result<Value, crate::Diagnostic> {
     match &found.value {
-        Dynamic::Is(text) => Ok(Value::text(text)),
+        Dynamic::Literal(text) => Ok(Value::text(text)),
         Dynamic::Computed(expression) => {
             let options = crate::expression::Options::default();
             crate::expression::evaluate(expression, contexts, &NoEnvironment, options)
@@ -382,18 +389,22 @@ pub(crate) fn resolved(
 
 /// Evaluates a secret that is passed to a called workflow. `contexts` are the caller's.
 pub fn secret(text: &str, contexts: &Object) -> Result<Value, String> {
-    computed(text, crate::schema::JOB_SECRETS, contexts)
+    evaluate_in_scope(text, crate::schema::JOB_SECRETS, contexts)
 }
 
 /// Evaluates an output of a called workflow. `contexts` has `jobs`.
 pub fn output(text: &str, contexts: &Object) -> Result<Value, String> {
-    computed(text, crate::schema::WORKFLOW_OUTPUT, contexts)
+    evaluate_in_scope(text, crate::schema::WORKFLOW_OUTPUT, contexts)
 }
 
-fn computed(text: &str, scope: crate::expression::Scope, contexts: &Object) -> Result<Value, String> {
-    let mut complaints = crate::complaints::Complaints::default();
-    let template = crate::schema::read_text(text, crate::diagnostic::At::START, scope, &mut complaints);
-    if let Some(first) = complaints.sorted().first() {
+fn evaluate_in_scope(
+    text: &str,
+    scope: crate::expression::Scope,
+    contexts: &Object,
+) -> Result<Value, String> {
+    let mut diags = crate::diagnostic_list::Diagnostics::default();
+    let template = crate::schema::read_text(text, crate::diagnostic::At::START, scope, &mut diags);
+    if let Some(first) = diags.into_errors().first() {
         return Err(first.message.clone());
     }
     template.resolve(contexts, &NoEnvironment).map_err(|(_, error)| error.to_string())

@@ -1,7 +1,7 @@
 //! Finds out whether a job's definition depends on the jobs that it needs.
 
-use crate::compile::extension;
-use crate::complaints::Complaints;
+use crate::compile::parse_extension;
+use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Expression, Visit};
 use crate::model::{Dynamic, Job, Located, Secrets, Work};
 use crate::template::{Content, Template};
@@ -17,33 +17,33 @@ pub(super) fn depends_on_needs(job: &Job) -> bool {
     };
     let mut texts: Vec<&Located<Dynamic<String>>> = job.name.iter().collect();
     if let Some(strategy) = &job.strategy {
-        strategy.whole.iter().chain(&strategy.matrix).for_each(|found| each(found, &mut look));
-        computed(strategy.fail_fast.as_ref()).into_iter().for_each(&mut look);
-        computed(strategy.max_parallel.as_ref()).into_iter().for_each(&mut look);
+        strategy.whole.iter().chain(&strategy.matrix).for_each(|found| visit_expressions(found, &mut look));
+        as_expression(strategy.fail_fast.as_ref()).into_iter().for_each(&mut look);
+        as_expression(strategy.max_parallel.as_ref()).into_iter().for_each(&mut look);
     }
     if let Some(group) = &job.concurrency {
         texts.push(&group.group);
-        computed(group.cancel_in_progress.as_ref()).into_iter().for_each(&mut look);
+        as_expression(group.cancel_in_progress.as_ref()).into_iter().for_each(&mut look);
     }
     match &job.work {
         Work::Steps(work) => {
             texts.extend(work.runs_on.iter().flat_map(|runs_on| &runs_on.labels));
             texts.extend(work.environment.iter().map(|environment| &environment.name));
-            computed(work.timeout_minutes.as_ref()).into_iter().for_each(&mut look);
-            computed(work.continue_on_error.as_ref()).into_iter().for_each(&mut look);
+            as_expression(work.timeout_minutes.as_ref()).into_iter().for_each(&mut look);
+            as_expression(work.continue_on_error.as_ref()).into_iter().for_each(&mut look);
             if let Some(found) = &work.extension {
-                let placement = extension(&found.0, &mut Complaints::default()).placement;
-                placement.templates().for_each(|value| each(value, &mut look));
+                let placement = parse_extension(&found.0, &mut Diagnostics::default()).placement;
+                placement.templates().for_each(|value| visit_expressions(value, &mut look));
             }
         }
         Work::Call(call) => {
-            call.with.iter().for_each(|with| each(with, &mut look));
+            call.with.iter().for_each(|with| visit_expressions(with, &mut look));
             if let Secrets::Given(given) = &call.secrets {
-                each(given, &mut look);
+                visit_expressions(given, &mut look);
             }
         }
     }
-    texts.into_iter().filter_map(|text| computed(Some(text))).for_each(&mut look);
+    texts.into_iter().filter_map(|text| as_expression(Some(text))).for_each(&mut look);
     let plain = |text: &str| {
         matches!(text.trim().to_ascii_lowercase().as_str(), "success()" | "failure()" | "always()")
     };
@@ -57,21 +57,21 @@ pub(super) fn depends_on_attempt(job: &Job) -> bool {
         .is_some_and(|condition| condition.written.to_ascii_lowercase().contains("run_attempt"))
 }
 
-fn computed<T>(found: Option<&Located<Dynamic<T>>>) -> Option<&Expression> {
+fn as_expression<T>(found: Option<&Located<Dynamic<T>>>) -> Option<&Expression> {
     match &found?.value {
-        Dynamic::Is(_) => None,
+        Dynamic::Literal(_) => None,
         Dynamic::Computed(expression) => Some(expression),
     }
 }
 
 /// Calls `look` for every expression in a value.
-pub(super) fn each(template: &Template, look: &mut impl FnMut(&Expression)) {
+pub(super) fn visit_expressions(template: &Template, look: &mut impl FnMut(&Expression)) {
     match &template.content {
         Content::Expression(expression) => look(expression),
-        Content::List(items) => items.iter().for_each(|item| each(item, look)),
+        Content::List(items) => items.iter().for_each(|item| visit_expressions(item, look)),
         Content::Map(entries) => entries.iter().for_each(|(key, value)| {
-            each(key, look);
-            each(value, look);
+            visit_expressions(key, look);
+            visit_expressions(value, look);
         }),
         _ => {}
     }

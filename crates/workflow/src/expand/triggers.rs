@@ -8,25 +8,25 @@ use domain::{
 };
 
 use crate::budget::{Budget, size_of_texts};
-use crate::events::usual;
+use crate::events::default_activity_types;
 use crate::expression::{NoEnvironment, Object};
 use crate::model::{Input, InputKind, Trigger, Workflow};
 use crate::read;
-use crate::schema::types_of;
+use crate::schema::activity_types;
 
 /// For schedules and the names of followed workflows. The cluster refuses far less than this as too large, so
-/// nobody misses those that are left out after it.
-const TEXTS: Budget = Budget::mebibytes(16);
+/// dropping the rest changes nothing.
+const TEXT_BUDGET: Budget = Budget::mebibytes(16);
 
 /// The event of a trigger, once for each activity type that starts the workflow. The type is empty if any does.
-fn heard(trigger: &Trigger) -> Vec<((&'static str, String), EventKind)> {
+fn subscribed_events(trigger: &Trigger) -> Vec<((&'static str, String), EventKind)> {
     let Some(kind) = EventKind::named(&trigger.event.value) else { return Vec::new() };
-    let known = types_of(kind.as_str());
+    let known = activity_types(kind.as_str());
     // An invalid file may contain anything, and all of this is replicated.
     let asked = trigger.types.iter().map(|one| one.value.as_str()).filter(|one| known.contains(one));
     let mut types: Vec<&str> = asked.collect();
     if trigger.types.is_empty() {
-        types = usual(kind.as_str()).to_vec();
+        types = default_activity_types(kind.as_str()).to_vec();
     }
     if types.is_empty() {
         types.push("");
@@ -73,14 +73,14 @@ fn dispatch_input(input: &Input) -> DispatchInput {
 #[must_use]
 pub fn triggers(files: &[(String, Vec<u8>)], git_ref: &str) -> Triggers {
     let (mut schedules, mut follows, mut events) = (Vec::new(), Vec::new(), BTreeMap::new());
-    let (mut summaries, mut budget) = (Vec::new(), TEXTS);
+    let (mut summaries, mut budget) = (Vec::new(), TEXT_BUDGET);
     for (path, bytes) in files {
         let (workflow, wrong) = read(bytes);
         // Limit each summary at once, so that the long inputs of many files are never held together.
         let own = summary(path, workflow.as_ref().filter(|_| wrong.is_empty()));
         summaries.extend_from_slice(&WorkflowSummary::within_limits(vec![own]));
         let Some(workflow) = workflow else { continue };
-        events.extend(workflow.on.iter().flat_map(heard));
+        events.extend(workflow.on.iter().flat_map(subscribed_events));
         if !wrong.is_empty() || budget.check().is_err() {
             continue;
         }

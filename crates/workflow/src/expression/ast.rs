@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::value::Value;
-use crate::budget::ENTRY;
+use crate::budget::ENTRY_OVERHEAD_BYTES;
 
 /// A parsed expression. Cheap to clone.
 #[derive(Clone)]
@@ -73,7 +73,7 @@ impl Expression {
     /// The text outside `${{ }}`, such as ` == 'b'` in `${{ a }} == 'b'`. A condition with such text is
     /// always true, because the combined string is never empty.
     #[must_use]
-    pub fn text_around(&self) -> Option<String> {
+    pub fn surrounding_text(&self) -> Option<String> {
         let Node::Call(name, arguments) = &*self.root else { return None };
         let Some(Node::Literal(Value::String(format))) = arguments.first().filter(|_| name == "format")
         else {
@@ -91,7 +91,7 @@ impl Expression {
 
     /// True if it calls `success()`, `failure()`, `always()` or `cancelled()`.
     #[must_use]
-    pub fn asks_for_status(&self) -> bool {
+    pub fn has_status_function(&self) -> bool {
         let mut asks = false;
         self.visit(&mut |seen| {
             asks |= matches!(seen, Visit::Call(name) if super::Status::named(name).is_some());
@@ -104,11 +104,11 @@ impl Expression {
         self.root.visit(see);
     }
 
-    /// About the bytes that the text and its tree take.
+    /// Approximate memory use in bytes.
     pub(crate) fn size(&self) -> usize {
         2 * self.text.len()
             + self.interpolated.as_ref().map_or(0, |text| text.len())
-            + ENTRY * self.root.count()
+            + ENTRY_OVERHEAD_BYTES * self.root.count()
     }
 }
 
@@ -117,8 +117,8 @@ impl Node {
     fn count(&self) -> usize {
         1 + match self {
             Self::Literal(_) | Self::Context(_) => 0,
-            Self::All(of) | Self::Not(of) => of.count(),
-            Self::Index(of, index) => of.count() + index.count(),
+            Self::All(subject) | Self::Not(subject) => subject.count(),
+            Self::Index(subject, index) => subject.count() + index.count(),
             Self::Compare(first, rest) => {
                 first.count() + rest.iter().map(|(_, operand)| operand.count()).sum::<usize>()
             }
@@ -130,7 +130,7 @@ impl Node {
         match self {
             Self::Literal(_) => {}
             Self::Context(name) => see(Visit::Context(name)),
-            Self::All(of) | Self::Not(of) => of.visit(see),
+            Self::All(subject) | Self::Not(subject) => subject.visit(see),
             Self::Index(a, b) => {
                 a.visit(see);
                 b.visit(see);

@@ -15,7 +15,7 @@ pub enum Kind {
 
 /// A name that is not available here.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Unknown {
+pub enum UnknownName {
     /// As written.
     Context(String),
     /// As written.
@@ -31,7 +31,7 @@ pub struct Error {
     /// has no position.
     pub found: Option<(usize, String)>,
     /// The unknown name, if that is the error.
-    pub unknown: Option<Unknown>,
+    pub unknown: Option<UnknownName>,
 }
 
 impl Error {
@@ -42,12 +42,12 @@ impl Error {
         Self { kind, message, found, unknown: None }
     }
 
-    pub(crate) fn without_place(kind: Kind, message: impl Into<String>) -> Self {
+    pub(crate) fn without_position(kind: Kind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), found: None, unknown: None }
     }
 
     pub(crate) fn evaluation(message: impl Into<String>) -> Self {
-        Self::without_place(Kind::Evaluation, message)
+        Self::without_position(Kind::Evaluation, message)
     }
 }
 

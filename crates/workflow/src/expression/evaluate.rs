@@ -12,9 +12,9 @@ use super::value::{Array, Object, Value};
 
 /// Answers what an expression asks about the job and its workspace.
 pub trait Environment {
-    /// The result of `success()`, `failure()`, `always()` or `cancelled()`. In a job's `if`, `of` may name
+    /// The result of `success()`, `failure()`, `always()` or `cancelled()`. In a job's `if`, `subject` may name
     /// jobs. Fails if the status is not available here.
-    fn status(&self, asked: Status, of: &[Value]) -> Result<bool, String>;
+    fn status(&self, asked: Status, subject: &[Value]) -> Result<bool, String>;
 
     /// `hashFiles(patterns)`: the SHA-256 of the matching files in hexadecimal, or an empty string if none
     /// match. Fails if the files cannot be read or there is no workspace.
@@ -57,7 +57,7 @@ pub fn evaluate(
     environment: &dyn Environment,
     options: Options,
 ) -> Result<Value, Error> {
-    let memory = Memory { most: options.max_memory, used: 0, json: 0 };
+    let memory = Memory { limit: options.max_memory, used: 0, json: 0 };
     Evaluator { contexts, environment, memory }.value(&expression.root)
 }
 
@@ -69,21 +69,21 @@ pub(crate) struct Evaluator<'a> {
 
 /// Bytes used by the values so far.
 pub(crate) struct Memory {
-    most: usize,
+    limit: usize,
     used: usize,
     /// Bytes of JSON whose values may still be in use. GitHub does not count them.
     json: usize,
 }
 
 /// Limits [`Memory::json`]. Twice what a step can write to its outputs.
-const MAX_JSON: usize = 2 * 1024 * 1024;
+const MAX_JSON_BYTES: usize = 2 * 1024 * 1024;
 /// For the patterns of one `hashFiles` together, in bytes. They become regular expressions.
-const MAX_PATTERNS: usize = 64 * 1024;
+const MAX_PATTERN_BYTES: usize = 64 * 1024;
 
 impl Memory {
     /// The limit for one more text, in bytes.
-    pub(crate) fn left(&self) -> usize {
-        self.most - self.used
+    pub(crate) fn remaining(&self) -> usize {
+        self.limit - self.used
     }
 
     pub(crate) fn exceeded() -> Error {
@@ -91,24 +91,24 @@ impl Memory {
     }
 
     fn take(&mut self, bytes: usize) -> Result<(), Error> {
-        self.used = self.used.saturating_add(bytes).min(self.most.saturating_add(1));
-        if self.used > self.most { Err(Self::exceeded()) } else { Ok(()) }
+        self.used = self.used.saturating_add(bytes).min(self.limit.saturating_add(1));
+        if self.used > self.limit { Err(Self::exceeded()) } else { Ok(()) }
     }
 
     /// Counts a text before it is parsed as JSON.
     pub(crate) fn json(&mut self, text: &str) -> Result<(), Error> {
         self.json += text.len();
-        if self.json > MAX_JSON { Err(Self::exceeded()) } else { Ok(()) }
+        if self.json > MAX_JSON_BYTES { Err(Self::exceeded()) } else { Ok(()) }
     }
 
     /// Counts a new text.
     pub(crate) fn text(&mut self, text: &str) -> Result<(), Error> {
-        self.take(OVERHEAD + 2 * text.encode_utf16().count())
+        self.take(VALUE_OVERHEAD_BYTES + 2 * text.encode_utf16().count())
     }
 }
 
 /// Bytes per value, in addition to its characters.
-const OVERHEAD: usize = 26;
+const VALUE_OVERHEAD_BYTES: usize = 26;
 
 impl Evaluator<'_> {
     pub(crate) fn value(&mut self, node: &Node) -> Result<Value, Error> {
@@ -127,20 +127,20 @@ impl Evaluator<'_> {
     fn compute(&mut self, node: &Node) -> Result<Value, Error> {
         match node {
             Node::Literal(value) => Ok(value.clone()),
-            Node::Context(name) => unless_withheld(self.context(name), None),
-            Node::Index(of, index) => {
+            Node::Context(name) => check_not_withheld(self.context(name), None),
+            Node::Index(subject, index) => {
                 let index = self.value(index)?;
-                let of = match &**of {
-                    Node::Context(name) => unless_withheld(self.context(name), Some(&index))?,
-                    of => self.value(of)?,
+                let subject = match &**subject {
+                    Node::Context(name) => check_not_withheld(self.context(name), Some(&index))?,
+                    subject => self.value(subject)?,
                 };
-                self.index(&of, &index)
+                self.index(&subject, &index)
             }
-            Node::All(of) => {
-                let of = self.value(of)?;
-                self.all(&of)
+            Node::All(subject) => {
+                let subject = self.value(subject)?;
+                self.wildcard(&subject)
             }
-            Node::Not(of) => Ok(Value::Boolean(!self.value(of)?.is_truthy())),
+            Node::Not(subject) => Ok(Value::Boolean(!self.value(subject)?.is_truthy())),
             Node::Compare(first, rest) => {
                 let mut left = self.value(first)?;
                 for (comparison, operand) in rest {
@@ -149,8 +149,8 @@ impl Evaluator<'_> {
                 }
                 Ok(left)
             }
-            Node::And(parts) => self.first(parts, |value| !value.is_truthy()),
-            Node::Or(parts) => self.first(parts, Value::is_truthy),
+            Node::And(parts) => self.short_circuit(parts, |value| !value.is_truthy()),
+            Node::Or(parts) => self.short_circuit(parts, Value::is_truthy),
             Node::Call(name, arguments) => self.call(name, arguments),
         }
     }
@@ -160,7 +160,7 @@ impl Evaluator<'_> {
     }
 
     /// The first operand that decides, or else the last one.
-    fn first(&mut self, parts: &[Node], decides: fn(&Value) -> bool) -> Result<Value, Error> {
+    fn short_circuit(&mut self, parts: &[Node], decides: fn(&Value) -> bool) -> Result<Value, Error> {
         let mut last = Value::Null;
         for part in parts {
             last = self.value(part)?;
@@ -176,13 +176,13 @@ impl Evaluator<'_> {
         let before = self.memory.used;
         let value = match (Status::named(name), name) {
             (Some(status), _) => {
-                let of = self.all_of(arguments)?;
-                Value::Boolean(self.environment.status(status, &of).map_err(Error::evaluation)?)
+                let subject = self.evaluate_all(arguments)?;
+                Value::Boolean(self.environment.status(status, &subject).map_err(Error::evaluation)?)
             }
             (None, "hashfiles") => {
-                let patterns: Vec<_> = self.all_of(arguments)?.iter().map(Value::as_text).collect();
-                if patterns.iter().map(|pattern| pattern.len()).sum::<usize>() > MAX_PATTERNS {
-                    let why = format!("the patterns of hashFiles have more than {MAX_PATTERNS} bytes");
+                let patterns: Vec<_> = self.evaluate_all(arguments)?.iter().map(Value::as_text).collect();
+                if patterns.iter().map(|pattern| pattern.len()).sum::<usize>() > MAX_PATTERN_BYTES {
+                    let why = format!("the patterns of hashFiles have more than {MAX_PATTERN_BYTES} bytes");
                     return Err(Error::evaluation(why));
                 }
                 let patterns: Vec<_> = patterns.iter().map(ToString::to_string).collect();
@@ -193,42 +193,42 @@ impl Evaluator<'_> {
         self.memory.used = before;
         match &value {
             Value::String(text) => self.memory.text(text)?,
-            _ => self.memory.take(OVERHEAD)?,
+            _ => self.memory.take(VALUE_OVERHEAD_BYTES)?,
         }
         Ok(value)
     }
 
-    pub(crate) fn all_of(&mut self, nodes: &[Node]) -> Result<Vec<Value>, Error> {
+    pub(crate) fn evaluate_all(&mut self, nodes: &[Node]) -> Result<Vec<Value>, Error> {
         nodes.iter().map(|node| self.value(node)).collect()
     }
 
     /// An index into the result of `*` applies to each item. Items without that value are left out.
-    fn index(&mut self, of: &Value, index: &Value) -> Result<Value, Error> {
-        let place = Place::of(index);
-        Ok(match of {
+    fn index(&mut self, subject: &Value, index: &Value) -> Result<Value, Error> {
+        let key = IndexKey::from_value(index);
+        Ok(match subject {
             Value::Array(array) if array.filtered => {
                 let found: Vec<_> =
-                    array.items.iter().filter_map(|item| place.within(item).cloned()).collect();
-                self.memory.take(OVERHEAD * found.len())?;
+                    array.items.iter().filter_map(|item| key.look_up(item).cloned()).collect();
+                self.memory.take(VALUE_OVERHEAD_BYTES * found.len())?;
                 Value::filtered(found)
             }
-            of => place.within(of).cloned().unwrap_or(Value::Null),
+            subject => key.look_up(subject).cloned().unwrap_or(Value::Null),
         })
     }
 
-    fn all(&mut self, of: &Value) -> Result<Value, Error> {
-        let items: Vec<Value> = match of {
+    fn wildcard(&mut self, subject: &Value) -> Result<Value, Error> {
+        let items: Vec<Value> = match subject {
             Value::Array(array) if array.filtered => array.items.iter().flat_map(values).cloned().collect(),
-            of => values(of).cloned().collect(),
+            subject => values(subject).cloned().collect(),
         };
-        self.memory.take(OVERHEAD * items.len())?;
+        self.memory.take(VALUE_OVERHEAD_BYTES * items.len())?;
         Ok(Value::filtered(items))
     }
 }
 
 /// Returns the context, or an error if the requested value is withheld. Without an index, the whole context
 /// is requested.
-fn unless_withheld(context: Value, index: Option<&Value>) -> Result<Value, Error> {
+fn check_not_withheld(context: Value, index: Option<&Value>) -> Result<Value, Error> {
     let why = match &context {
         Value::Object(object) => object.why_withheld(index.map(Value::as_text).as_deref()),
         _ => None,
@@ -239,8 +239,8 @@ fn unless_withheld(context: Value, index: Option<&Value>) -> Result<Value, Error
     }
 }
 
-fn values(of: &Value) -> Box<dyn Iterator<Item = &Value> + '_> {
-    match of {
+fn values(subject: &Value) -> Box<dyn Iterator<Item = &Value> + '_> {
+    match subject {
         Value::Array(array) => Box::new(array.items.iter()),
         Value::Object(object) => Box::new(object.iter().map(|(_, value)| value)),
         _ => Box::new(std::iter::empty()),
@@ -248,13 +248,13 @@ fn values(of: &Value) -> Box<dyn Iterator<Item = &Value> + '_> {
 }
 
 /// An index as a name for objects and as a number for arrays. Arrays and objects cannot be an index.
-struct Place {
+struct IndexKey {
     name: Option<std::sync::Arc<str>>,
     number: Option<usize>,
 }
 
-impl Place {
-    fn of(index: &Value) -> Self {
+impl IndexKey {
+    fn from_value(index: &Value) -> Self {
         let number = index.as_number();
         let is_place = number.is_finite() && number >= 0.0;
         Self {
@@ -263,7 +263,7 @@ impl Place {
         }
     }
 
-    fn within<'v>(&self, value: &'v Value) -> Option<&'v Value> {
+    fn look_up<'v>(&self, value: &'v Value) -> Option<&'v Value> {
         match value {
             Value::Array(array) => array.items.get(self.number?),
             Value::Object(object) => object.get(self.name.as_deref()?),
@@ -283,7 +283,7 @@ fn compare(comparison: Comparison, left: &Value, right: &Value) -> bool {
     }
 }
 
-pub(crate) fn items(value: &Value) -> Option<&Array> {
+pub(crate) fn as_array(value: &Value) -> Option<&Array> {
     match value {
         Value::Array(array) => Some(array),
         _ => None,

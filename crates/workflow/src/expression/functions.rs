@@ -3,25 +3,29 @@
 
 use super::ast::Node;
 use super::error::Error;
-use super::evaluate::{Evaluator, Memory, items};
+use super::evaluate::{Evaluator, Memory, as_array};
 use super::json;
 use super::value::{Value, fold_case};
-use crate::diagnostic::cut;
+use crate::diagnostic::excerpt;
 
 /// `name` is in lower case. The parser has already checked the number of arguments.
 pub(crate) fn call(evaluator: &mut Evaluator<'_>, name: &str, arguments: &[Node]) -> Result<Value, Error> {
     if name == "case" {
         return case(evaluator, arguments);
     }
-    let values = evaluator.all_of(arguments)?;
+    let values = evaluator.evaluate_all(arguments)?;
     match (name, values.as_slice()) {
-        ("contains", [of, item]) => Ok(Value::Boolean(contains(of, item))),
-        ("startswith", [text, start]) => Ok(Value::Boolean(folded(text, start, |a, b| a.starts_with(b)))),
-        ("endswith", [text, end]) => Ok(Value::Boolean(folded(text, end, |a, b| a.ends_with(b)))),
+        ("contains", [subject, item]) => Ok(Value::Boolean(contains(subject, item))),
+        ("startswith", [text, start]) => {
+            Ok(Value::Boolean(compare_ignoring_case(text, start, |a, b| a.starts_with(b))))
+        }
+        ("endswith", [text, end]) => {
+            Ok(Value::Boolean(compare_ignoring_case(text, end, |a, b| a.ends_with(b))))
+        }
         ("format", [pattern, arguments @ ..]) => format(&pattern.as_text(), arguments, &evaluator.memory),
-        ("join", [of, rest @ ..]) => join(of, rest.first(), &evaluator.memory),
+        ("join", [subject, rest @ ..]) => join(subject, rest.first(), &evaluator.memory),
         ("tojson", [value]) => {
-            json::print(value, evaluator.memory.left()).map(Value::text).ok_or_else(Memory::exceeded)
+            json::print(value, evaluator.memory.remaining()).map(Value::text).ok_or_else(Memory::exceeded)
         }
         ("fromjson", [text]) => from_json(&text.as_text(), &mut evaluator.memory),
         _ => Err(Error::evaluation(format!("Unrecognized function: '{name}'"))),
@@ -41,8 +45,8 @@ fn case(evaluator: &mut Evaluator<'_>, arguments: &[Node]) -> Result<Value, Erro
     otherwise.first().map_or(Ok(Value::Null), |otherwise| evaluator.value(otherwise))
 }
 
-fn contains(of: &Value, item: &Value) -> bool {
-    match items(of) {
+fn contains(subject: &Value, item: &Value) -> bool {
+    match as_array(subject) {
         Some(array) => {
             // Converted once, because a long text would be read again for each item.
             let number = Value::Number(item.as_number());
@@ -51,22 +55,22 @@ fn contains(of: &Value, item: &Value) -> bool {
                 _ => item.equals(one),
             })
         }
-        None => folded(of, item, |a, b| a.contains(b)),
+        None => compare_ignoring_case(subject, item, |a, b| a.contains(b)),
     }
 }
 
 /// Compares two strings without case. False if either is an array or an object.
-fn folded(text: &Value, part: &Value, compare: fn(&str, &str) -> bool) -> bool {
+fn compare_ignoring_case(text: &Value, part: &Value, compare: fn(&str, &str) -> bool) -> bool {
     text.is_primitive()
         && part.is_primitive()
         && compare(&fold_case(&text.as_text()), &fold_case(&part.as_text()))
 }
 
-fn join(of: &Value, separator: Option<&Value>, memory: &Memory) -> Result<Value, Error> {
-    if of.is_primitive() {
-        return Ok(Value::String(of.as_text()));
+fn join(subject: &Value, separator: Option<&Value>, memory: &Memory) -> Result<Value, Error> {
+    if subject.is_primitive() {
+        return Ok(Value::String(subject.as_text()));
     }
-    let Some(array) = items(of) else { return Ok(Value::text("")) };
+    let Some(array) = as_array(subject) else { return Ok(Value::text("")) };
     let separator = separator.filter(|value| value.is_primitive()).map(Value::as_text);
     let separator = separator.as_deref().unwrap_or(",");
     let mut joined = String::new();
@@ -75,7 +79,7 @@ fn join(of: &Value, separator: Option<&Value>, memory: &Memory) -> Result<Value,
             joined.push_str(separator);
         }
         joined.push_str(&item.as_text());
-        if joined.len() > memory.left() {
+        if joined.len() > memory.remaining() {
             return Err(Memory::exceeded());
         }
     }
@@ -93,7 +97,8 @@ fn from_json(text: &str, memory: &mut Memory) -> Result<Value, Error> {
 
 /// `{0}` is the first argument. `{{` and `}}` are literal braces.
 fn format(pattern: &str, arguments: &[Value], memory: &Memory) -> Result<Value, Error> {
-    let invalid = || Error::evaluation(format!("The following format string is invalid: {}", cut(pattern)));
+    let invalid =
+        || Error::evaluation(format!("The following format string is invalid: {}", excerpt(pattern)));
     let (mut out, mut rest) = (String::new(), pattern);
     while let Some(brace) = rest.find(['{', '}']) {
         out.push_str(&rest[..brace]);
@@ -109,12 +114,12 @@ fn format(pattern: &str, arguments: &[Value], memory: &Memory) -> Result<Value, 
             let argument = number.parse().ok().and_then(|number: usize| arguments.get(number));
             let Some(argument) = argument else {
                 let what = "The following format string references more arguments than were supplied";
-                return Err(Error::evaluation(format!("{what}: {}", cut(pattern))));
+                return Err(Error::evaluation(format!("{what}: {}", excerpt(pattern))));
             };
             out.push_str(&argument.as_text());
             after
         };
-        if out.len() > memory.left() {
+        if out.len() > memory.remaining() {
             return Err(Memory::exceeded());
         }
     }

@@ -15,8 +15,8 @@ const MAX_DEPTH: usize = 100;
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
     let mut reader = Reader { text, at: 0 };
     let value = reader.value(0)?;
-    reader.space();
-    if reader.at < text.len() { Err(reader.refused()) } else { Ok(value) }
+    reader.skip_whitespace();
+    if reader.at < text.len() { Err(reader.unexpected()) } else { Ok(value) }
 }
 
 struct Reader<'a> {
@@ -29,11 +29,11 @@ impl Reader<'_> {
         &self.text[self.at..]
     }
 
-    fn space(&mut self) {
+    fn skip_whitespace(&mut self) {
         self.at += self.rest().bytes().take_while(|b| matches!(b, b' ' | b'\t' | b'\n' | b'\r')).count();
     }
 
-    fn refused(&self) -> String {
+    fn unexpected(&self) -> String {
         match self.rest().chars().next() {
             Some(c) => format!("unexpected {c:?} at byte {}", self.at),
             None => "unexpected end".to_owned(),
@@ -41,7 +41,7 @@ impl Reader<'_> {
     }
 
     fn take(&mut self, wanted: &str) -> bool {
-        self.space();
+        self.skip_whitespace();
         let found = self.rest().starts_with(wanted);
         self.at += if found { wanted.len() } else { 0 };
         found
@@ -51,7 +51,7 @@ impl Reader<'_> {
         if depth > MAX_DEPTH {
             return Err(format!("nested deeper than {MAX_DEPTH} levels"));
         }
-        self.space();
+        self.skip_whitespace();
         match self.rest().bytes().next() {
             Some(b'{') => self.object(depth),
             Some(b'[') => self.array(depth),
@@ -60,7 +60,7 @@ impl Reader<'_> {
             _ if self.take("true") => Ok(Value::Boolean(true)),
             _ if self.take("false") => Ok(Value::Boolean(false)),
             _ if self.take("null") => Ok(Value::Null),
-            _ => Err(self.refused()),
+            _ => Err(self.unexpected()),
         }
     }
 
@@ -76,7 +76,7 @@ impl Reader<'_> {
                 return Ok(Value::array(items));
             }
             if !self.take(",") {
-                return Err(self.refused());
+                return Err(self.unexpected());
             }
         }
     }
@@ -90,13 +90,13 @@ impl Reader<'_> {
             return Ok(Value::object(entries));
         }
         loop {
-            self.space();
+            self.skip_whitespace();
             if !self.rest().starts_with('"') {
-                return Err(self.refused());
+                return Err(self.unexpected());
             }
             let name = self.string()?;
             if !self.take(":") {
-                return Err(self.refused());
+                return Err(self.unexpected());
             }
             let value = self.value(depth + 1)?;
             match places.get(&name) {
@@ -110,7 +110,7 @@ impl Reader<'_> {
                 return Ok(Value::object(entries));
             }
             if !self.take(",") {
-                return Err(self.refused());
+                return Err(self.unexpected());
             }
         }
     }
@@ -124,7 +124,7 @@ impl Reader<'_> {
         let leading_zero = whole.len() > 1 && whole.starts_with('0');
         let value = number::parse(word);
         if value.is_nan() || whole.is_empty() || leading_zero || decimals == Some("") {
-            return Err(self.refused());
+            return Err(self.unexpected());
         }
         self.at += word.len();
         Ok(Value::Number(value))
@@ -147,7 +147,7 @@ impl Reader<'_> {
                     let c = self.escape()?;
                     read.push(c);
                 }
-                _ => return Err(self.refused()),
+                _ => return Err(self.unexpected()),
             }
         }
     }
@@ -166,7 +166,7 @@ impl Reader<'_> {
             b'r' => '\r',
             b't' => '\t',
             b'u' => return self.unicode(),
-            _ => return Err(self.refused()),
+            _ => return Err(self.unexpected()),
         };
         self.at += 2;
         Ok(plain)
@@ -175,12 +175,12 @@ impl Reader<'_> {
     /// Reads `\uXXXX`, or two of them for a surrogate pair. An unpaired surrogate becomes the replacement
     /// character.
     fn unicode(&mut self) -> Result<char, String> {
-        let first = self.unit()?;
+        let first = self.code_unit()?;
         if !(0xD800..0xDC00).contains(&first) || !self.rest().starts_with("\\u") {
             return Ok(char::from_u32(first).unwrap_or(char::REPLACEMENT_CHARACTER));
         }
         let before = self.at;
-        let second = self.unit()?;
+        let second = self.code_unit()?;
         if (0xDC00..0xE000).contains(&second) {
             let both = 0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00);
             return Ok(char::from_u32(both).unwrap_or(char::REPLACEMENT_CHARACTER));
@@ -189,33 +189,33 @@ impl Reader<'_> {
         Ok(char::REPLACEMENT_CHARACTER)
     }
 
-    fn unit(&mut self) -> Result<u32, String> {
+    fn code_unit(&mut self) -> Result<u32, String> {
         let digits = self.rest().get(2..6).filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit()));
         let Some(unit) = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()) else {
-            return Err(self.refused());
+            return Err(self.unexpected());
         };
         self.at += 6;
         Ok(unit)
     }
 }
 
-/// Writes a value as `JSON.stringify` does with an indentation of two spaces. None if the text exceeds `most`
+/// Writes a value as `JSON.stringify` does with an indentation of two spaces. None if the text exceeds `max`
 /// bytes.
-pub(crate) fn print(value: &Value, most: usize) -> Option<String> {
-    let mut writer = Writer { out: String::new(), most };
+pub(crate) fn print(value: &Value, max: usize) -> Option<String> {
+    let mut writer = Writer { out: String::new(), max };
     writer.value(value, 0)?;
     Some(writer.out)
 }
 
 struct Writer {
     out: String,
-    most: usize,
+    max: usize,
 }
 
 impl Writer {
     fn put(&mut self, text: &str) -> Option<()> {
         self.out.push_str(text);
-        (self.out.len() <= self.most).then_some(())
+        (self.out.len() <= self.max).then_some(())
     }
 
     fn line(&mut self, depth: usize) -> Option<()> {
@@ -228,7 +228,7 @@ impl Writer {
             Value::Null => self.put("null"),
             Value::Boolean(value) => self.put(if *value { "true" } else { "false" }),
             Value::Number(value) if !value.is_finite() => self.put("null"),
-            Value::Number(value) => self.put(&number::exact(*value)),
+            Value::Number(value) => self.put(&number::to_shortest_text(*value)),
             Value::String(text) => self.string(text),
             Value::Array(array) => self.array(array, depth),
             Value::Object(object) => self.object(object, depth),

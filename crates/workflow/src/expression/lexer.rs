@@ -5,14 +5,14 @@ use super::{MAX_LENGTH, number};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Token<'a> {
-    pub what: What,
+    pub kind: TokenKind,
     /// The token as written. A string literal has its content without the quotes.
-    pub shown: &'a str,
+    pub text: &'a str,
     pub at: usize,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum What {
+pub(crate) enum TokenKind {
     LeftParen,
     RightParen,
     LeftBracket,
@@ -47,7 +47,7 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Token<'_>>, Error> {
     // A text has at least as many bytes as UTF-16 units, so the cheap check comes first.
     if text.len() > MAX_LENGTH && text.encode_utf16().count() > MAX_LENGTH {
         let message = format!("Exceeded max expression length {MAX_LENGTH}");
-        return Err(Error::without_place(Kind::Lexing, message));
+        return Err(Error::without_position(Kind::Lexing, message));
     }
     let mut lexer = Lexer { text, at: 0, tokens: Vec::new() };
     while let Some(c) = lexer.peek() {
@@ -64,20 +64,20 @@ impl<'a> Lexer<'a> {
     fn token(&mut self, c: char) -> Result<(), Error> {
         let one = |this: &mut Self, what| this.push(what, 1);
         match c {
-            '(' => one(self, What::LeftParen),
-            ')' => one(self, What::RightParen),
-            '[' => one(self, What::LeftBracket),
-            ']' => one(self, What::RightBracket),
-            ',' => one(self, What::Comma),
-            '*' => one(self, What::Star),
-            '.' if self.follows_a_value() => one(self, What::Dot),
+            '(' => one(self, TokenKind::LeftParen),
+            ')' => one(self, TokenKind::RightParen),
+            '[' => one(self, TokenKind::LeftBracket),
+            ']' => one(self, TokenKind::RightBracket),
+            ',' => one(self, TokenKind::Comma),
+            '*' => one(self, TokenKind::Star),
+            '.' if self.follows_a_value() => one(self, TokenKind::Dot),
             '.' | '-' | '+' | '0'..='9' => return self.number(),
-            '!' => self.maybe_equal(What::Not, What::NotEqual),
-            '>' => self.maybe_equal(What::Greater, What::GreaterEqual),
-            '<' => self.maybe_equal(What::Less, What::LessEqual),
-            '=' => return self.twice("==", What::Equal),
-            '&' => return self.twice("&&", What::And),
-            '|' => return self.twice("||", What::Or),
+            '!' => self.operator_with_optional_equals(TokenKind::Not, TokenKind::NotEqual),
+            '>' => self.operator_with_optional_equals(TokenKind::Greater, TokenKind::GreaterEqual),
+            '<' => self.operator_with_optional_equals(TokenKind::Less, TokenKind::LessEqual),
+            '=' => return self.double_operator("==", TokenKind::Equal),
+            '&' => return self.double_operator("&&", TokenKind::And),
+            '|' => return self.double_operator("||", TokenKind::Or),
             '\'' => return self.quoted(),
             c if c.is_whitespace() => self.at += c.len_utf8(),
             _ => return self.name(),
@@ -85,36 +85,39 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    fn push(&mut self, what: What, bytes: usize) {
+    fn push(&mut self, what: TokenKind, bytes: usize) {
         let shown = &self.text[self.at..self.at + bytes];
-        self.tokens.push(Token { what, shown, at: self.at });
+        self.tokens.push(Token { kind: what, text: shown, at: self.at });
         self.at += bytes;
     }
 
     fn follows_a_value(&self) -> bool {
-        let last = self.tokens.last().map(|token| &token.what);
-        matches!(last, Some(What::Name | What::RightBracket | What::RightParen | What::Star))
+        let last = self.tokens.last().map(|token| &token.kind);
+        matches!(
+            last,
+            Some(TokenKind::Name | TokenKind::RightBracket | TokenKind::RightParen | TokenKind::Star)
+        )
     }
 
-    fn maybe_equal(&mut self, alone: What, equal: What) {
+    fn operator_with_optional_equals(&mut self, alone: TokenKind, equal: TokenKind) {
         if self.text[self.at + 1..].starts_with('=') { self.push(equal, 2) } else { self.push(alone, 1) }
     }
 
-    fn twice(&mut self, wanted: &str, what: What) -> Result<(), Error> {
+    fn double_operator(&mut self, wanted: &str, what: TokenKind) -> Result<(), Error> {
         if self.text[self.at..].starts_with(wanted) {
             self.push(what, wanted.len());
             return Ok(());
         }
-        Err(self.unexpected(self.word(false)))
+        Err(self.unexpected(self.word_len(false)))
     }
 
     fn number(&mut self) -> Result<(), Error> {
-        let bytes = self.word(true);
+        let bytes = self.word_len(true);
         let value = number::parse(&self.text[self.at..self.at + bytes]);
         if value.is_nan() {
             return Err(self.unexpected(bytes));
         }
-        self.push(What::Number(value), bytes);
+        self.push(TokenKind::Number(value), bytes);
         Ok(())
     }
 
@@ -124,7 +127,7 @@ impl<'a> Lexer<'a> {
         while let Some(quote) = rest[from..].find('\'').map(|found| from + found) {
             value.push_str(&rest[from..quote]);
             if !rest[quote + 1..].starts_with('\'') {
-                let token = Token { what: What::Text(value), shown: &rest[..quote], at: self.at };
+                let token = Token { kind: TokenKind::Text(value), text: &rest[..quote], at: self.at };
                 self.tokens.push(token);
                 self.at += quote + 2;
                 return Ok(());
@@ -136,16 +139,16 @@ impl<'a> Lexer<'a> {
     }
 
     fn name(&mut self) -> Result<(), Error> {
-        let bytes = self.word(false);
+        let bytes = self.word_len(false);
         let word = &self.text[self.at..self.at + bytes];
-        let after_dot = matches!(self.tokens.last(), Some(Token { what: What::Dot, .. }));
+        let after_dot = matches!(self.tokens.last(), Some(Token { kind: TokenKind::Dot, .. }));
         let what = match word {
-            "true" if !after_dot => What::True,
-            "false" if !after_dot => What::False,
-            "null" if !after_dot => What::Null,
-            "NaN" if !after_dot => What::Number(f64::NAN),
-            "Infinity" if !after_dot => What::Number(f64::INFINITY),
-            _ if is_name(word) => What::Name,
+            "true" if !after_dot => TokenKind::True,
+            "false" if !after_dot => TokenKind::False,
+            "null" if !after_dot => TokenKind::Null,
+            "NaN" if !after_dot => TokenKind::Number(f64::NAN),
+            "Infinity" if !after_dot => TokenKind::Number(f64::INFINITY),
+            _ if is_name(word) => TokenKind::Name,
             _ => return Err(self.unexpected(bytes)),
         };
         self.push(what, bytes);
@@ -154,7 +157,7 @@ impl<'a> Lexer<'a> {
 
     /// The length in bytes of the word that begins here: its first character, whatever it is, and everything
     /// up to the next boundary.
-    fn word(&self, dots: bool) -> usize {
+    fn word_len(&self, dots: bool) -> usize {
         let rest = &self.text[self.at..];
         let boundary = |c: char| {
             matches!(c, '(' | '[' | ')' | ']' | ',' | '!' | '>' | '<' | '=' | '&' | '|')

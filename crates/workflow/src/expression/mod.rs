@@ -23,13 +23,13 @@ pub fn from_json(text: &str) -> Result<Value, String> {
     json::parse(text)
 }
 
-/// Formats a value as JSON. None if that exceeds `most` bytes.
+/// Formats a value as JSON. None if that exceeds `max` bytes.
 #[must_use]
-pub fn to_json(value: &Value, most: usize) -> Option<String> {
-    json::print(value, most)
+pub fn to_json(value: &Value, max: usize) -> Option<String> {
+    json::print(value, max)
 }
 
-pub use error::{Error, Kind, Unknown};
+pub use error::{Error, Kind, UnknownName};
 pub use evaluate::{Environment, NoEnvironment, Options, evaluate};
 pub use scope::{Function, Scope, Status};
 pub use value::{Array, Object, Value, fold_case};

@@ -46,14 +46,14 @@ fn is_decimal(text: &str) -> bool {
 
 /// Formats a number as an expression does: rounded to 15 decimals, so that `0.1 + 0.2` would be `0.3`, and
 /// never as `-0`.
-pub(crate) fn coerce(number: f64) -> String {
+pub(crate) fn to_rounded_text(number: f64) -> String {
     if number == 0.0 {
         return "0".to_owned();
     }
     if !number.is_finite() || number.abs() >= 1e21 {
-        return exact(number);
+        return to_shortest_text(number);
     }
-    exact(fixed_15(number).parse().unwrap_or(number))
+    to_shortest_text(fixed_15(number).parse().unwrap_or(number))
 }
 
 /// Rounds to 15 decimals. Halves are rounded up, as in JavaScript; Rust rounds them to even.
@@ -80,7 +80,7 @@ fn round_up(decimal: &str) -> String {
 }
 
 /// The shortest text that parses as the same number, formatted as in JavaScript.
-pub(crate) fn exact(number: f64) -> String {
+pub(crate) fn to_shortest_text(number: f64) -> String {
     if number.is_nan() {
         return "NaN".to_owned();
     }
@@ -146,17 +146,17 @@ mod tests {
             (f64::NAN, "NaN"),
             (f64::NEG_INFINITY, "-Infinity"),
         ] {
-            assert_eq!(exact(number), text);
+            assert_eq!(to_shortest_text(number), text);
         }
-        assert_eq!(coerce(0.1 + 0.2), "0.3");
-        assert_eq!(coerce(1e-16), "0");
-        assert_eq!(coerce(-1e-15), "-1e-15");
-        assert_eq!(coerce(0.845_512_408_225_570_1), "0.84551240822557");
+        assert_eq!(to_rounded_text(0.1 + 0.2), "0.3");
+        assert_eq!(to_rounded_text(1e-16), "0");
+        assert_eq!(to_rounded_text(-1e-15), "-1e-15");
+        assert_eq!(to_rounded_text(0.845_512_408_225_570_1), "0.84551240822557");
         // 2^-16 has 16 decimals, and the last one is 5.
-        assert_eq!(coerce(2f64.powi(-16)), "0.000015258789063");
-        assert_eq!(coerce(-(2f64.powi(-16))), "-0.000015258789063");
-        assert_eq!(coerce(1.0 + 2f64.powi(-16)), "1.000015258789063");
+        assert_eq!(to_rounded_text(2f64.powi(-16)), "0.000015258789063");
+        assert_eq!(to_rounded_text(-(2f64.powi(-16))), "-0.000015258789063");
+        assert_eq!(to_rounded_text(1.0 + 2f64.powi(-16)), "1.000015258789063");
         assert_eq!(round_up("9.95"), "10.0");
-        assert_eq!(coerce(1e22), "1e+22");
+        assert_eq!(to_rounded_text(1e22), "1e+22");
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::MAX_DEPTH;
 use super::ast::{Comparison, Expression, Node};
-use super::error::{Error, Kind, Unknown};
-use super::lexer::{Token, What, lex};
-use super::scope::{EVERYWHERE, Scope};
+use super::error::{Error, Kind, UnknownName};
+use super::lexer::{Token, TokenKind, lex};
+use super::scope::{GLOBAL_FUNCTIONS, Scope};
 use super::value::Value;
 
 impl Expression {
@@ -18,7 +18,7 @@ impl Expression {
     pub fn parse(text: &str, scope: &Scope) -> Result<Self, Error> {
         let tokens = lex(text)?;
         let mut parser = Parser { text, tokens: &tokens, at: 0, depth: 0, scope };
-        let root = if tokens.is_empty() { Node::Literal(Value::Null) } else { parser.whole()? };
+        let root = if tokens.is_empty() { Node::Literal(Value::Null) } else { parser.parse_to_end()? };
         Ok(Self { text: Arc::from(text.trim()), root: Arc::new(root), interpolated: None })
     }
 }
@@ -32,7 +32,7 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn whole(&mut self) -> Result<Node, Error> {
+    fn parse_to_end(&mut self) -> Result<Node, Error> {
         let node = self.expression()?;
         match self.peek() {
             None => Ok(node),
@@ -44,18 +44,17 @@ impl<'a> Parser<'a> {
         self.tokens.get(self.at)
     }
 
-    fn take(&mut self, what: &What) -> bool {
-        let found = self.peek().is_some_and(|token| token.what == *what);
+    fn take(&mut self, what: &TokenKind) -> bool {
+        let found = self.peek().is_some_and(|token| token.kind == *what);
         self.at += usize::from(found);
         found
     }
 
-    fn expect(&mut self, what: &What) -> Result<(), Error> {
+    fn expect(&mut self, what: &TokenKind) -> Result<(), Error> {
         if self.take(what) { Ok(()) } else { Err(self.unexpected_here()) }
     }
 
-    /// Parses one level deeper.
-    fn deeper<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         self.enter()?;
         let read = read(self);
         self.depth -= 1;
@@ -67,28 +66,29 @@ impl<'a> Parser<'a> {
         if self.depth <= MAX_DEPTH {
             return Ok(());
         }
-        Err(Error::without_place(Kind::Parsing, format!("Exceeded max expression depth {MAX_DEPTH}")))
+        Err(Error::without_position(Kind::Parsing, format!("Exceeded max expression depth {MAX_DEPTH}")))
     }
 
     fn expression(&mut self) -> Result<Node, Error> {
-        self.deeper(|parser| {
-            parser
-                .logical(&What::Or, Node::Or, |parser| parser.logical(&What::And, Node::And, Self::equality))
+        self.nested(|parser| {
+            parser.logical(&TokenKind::Or, Node::Or, |parser| {
+                parser.logical(&TokenKind::And, Node::And, Self::equality)
+            })
         })
     }
 
     /// One operand, or several with this operator between them.
     fn logical(
         &mut self,
-        operator: &What,
+        operator: &TokenKind,
         make: fn(Vec<Node>) -> Node,
         operand: fn(&mut Self) -> Result<Node, Error>,
     ) -> Result<Node, Error> {
         let first = operand(self)?;
-        if self.peek().is_none_or(|token| token.what != *operator) {
+        if self.peek().is_none_or(|token| token.kind != *operator) {
             return Ok(first);
         }
-        self.deeper(|parser| {
+        self.nested(|parser| {
             let mut operands = vec![first];
             while parser.take(operator) {
                 operands.push(operand(parser)?);
@@ -98,13 +98,13 @@ impl<'a> Parser<'a> {
     }
 
     fn equality(&mut self) -> Result<Node, Error> {
-        let operators = [(What::Equal, Comparison::Equal), (What::NotEqual, Comparison::NotEqual)];
+        let operators = [(TokenKind::Equal, Comparison::Equal), (TokenKind::NotEqual, Comparison::NotEqual)];
         self.comparisons(&operators, |parser| {
             let operators = [
-                (What::Greater, Comparison::Greater),
-                (What::GreaterEqual, Comparison::GreaterEqual),
-                (What::Less, Comparison::Less),
-                (What::LessEqual, Comparison::LessEqual),
+                (TokenKind::Greater, Comparison::Greater),
+                (TokenKind::GreaterEqual, Comparison::GreaterEqual),
+                (TokenKind::Less, Comparison::Less),
+                (TokenKind::LessEqual, Comparison::LessEqual),
             ];
             parser.comparisons(&operators, Self::unary)
         })
@@ -113,7 +113,7 @@ impl<'a> Parser<'a> {
     /// One operand, or several with any of these operators between them, from left to right.
     fn comparisons(
         &mut self,
-        operators: &[(What, Comparison)],
+        operators: &[(TokenKind, Comparison)],
         operand: fn(&mut Self) -> Result<Node, Error>,
     ) -> Result<Node, Error> {
         let first = operand(self)?;
@@ -125,8 +125,8 @@ impl<'a> Parser<'a> {
     }
 
     fn unary(&mut self) -> Result<Node, Error> {
-        if self.take(&What::Not) {
-            return self.deeper(|parser| Ok(Node::Not(Box::new(parser.unary()?))));
+        if self.take(&TokenKind::Not) {
+            return self.nested(|parser| Ok(Node::Not(Box::new(parser.unary()?))));
         }
         let depth = self.depth;
         let node = self.indexed();
@@ -142,21 +142,21 @@ impl<'a> Parser<'a> {
             return Ok(node);
         }
         loop {
-            if self.take(&What::LeftBracket) {
-                let index = if self.take(&What::Star) { None } else { Some(self.expression()?) };
-                self.expect(&What::RightBracket)?;
+            if self.take(&TokenKind::LeftBracket) {
+                let index = if self.take(&TokenKind::Star) { None } else { Some(self.expression()?) };
+                self.expect(&TokenKind::RightBracket)?;
                 self.enter()?;
-                node = index_of(node, index);
-            } else if self.take(&What::Dot) {
+                node = index_node(node, index);
+            } else if self.take(&TokenKind::Dot) {
                 self.enter()?;
                 let Some(name) = self.peek() else { return Err(self.unexpected_here()) };
-                let index = match &name.what {
-                    What::Star => None,
-                    What::Name => Some(Node::Literal(Value::text(name.shown))),
+                let index = match &name.kind {
+                    TokenKind::Star => None,
+                    TokenKind::Name => Some(Node::Literal(Value::text(name.text))),
                     _ => return Err(self.unexpected(name)),
                 };
                 self.at += 1;
-                node = index_of(node, index);
+                node = index_node(node, index);
             } else {
                 return Ok(node);
             }
@@ -167,24 +167,24 @@ impl<'a> Parser<'a> {
     fn value(&mut self) -> Result<(Node, bool), Error> {
         let Some(token) = self.peek() else { return Err(self.unexpected_here()) };
         self.at += 1;
-        let literal = match &token.what {
-            What::True => Value::Boolean(true),
-            What::False => Value::Boolean(false),
-            What::Null => Value::Null,
-            What::Number(value) => Value::Number(*value),
-            What::Text(value) => Value::text(value),
-            What::LeftParen => {
+        let literal = match &token.kind {
+            TokenKind::True => Value::Boolean(true),
+            TokenKind::False => Value::Boolean(false),
+            TokenKind::Null => Value::Null,
+            TokenKind::Number(value) => Value::Number(*value),
+            TokenKind::Text(value) => Value::text(value),
+            TokenKind::LeftParen => {
                 let node = self.expression()?;
-                self.expect(&What::RightParen)?;
+                self.expect(&TokenKind::RightParen)?;
                 return Ok((node, true));
             }
-            What::Name if self.take(&What::LeftParen) => return Ok((self.call(token)?, true)),
-            What::Name if self.scope.has_context(token.shown) => {
-                return Ok((Node::Context(token.shown.to_owned()), true));
+            TokenKind::Name if self.take(&TokenKind::LeftParen) => return Ok((self.call(token)?, true)),
+            TokenKind::Name if self.scope.has_context(token.text) => {
+                return Ok((Node::Context(token.text.to_owned()), true));
             }
-            What::Name => {
-                let unknown = Some(Unknown::Context(token.shown.to_owned()));
-                return Err(Error { unknown, ..self.refused("Unrecognized named-value", token) });
+            TokenKind::Name => {
+                let unknown = Some(UnknownName::Context(token.text.to_owned()));
+                return Err(Error { unknown, ..self.error_at("Unrecognized named-value", token) });
             }
             _ => return Err(self.unexpected(token)),
         };
@@ -193,57 +193,57 @@ impl<'a> Parser<'a> {
 
     fn call(&mut self, name: &Token<'_>) -> Result<Node, Error> {
         let mut arguments = Vec::new();
-        if !self.take(&What::RightParen) {
+        if !self.take(&TokenKind::RightParen) {
             loop {
                 arguments.push(self.expression()?);
-                if self.take(&What::RightParen) {
+                if self.take(&TokenKind::RightParen) {
                     break;
                 }
-                self.expect(&What::Comma)?;
+                self.expect(&TokenKind::Comma)?;
             }
         }
         self.check_call(name, arguments.len())?;
-        Ok(Node::Call(name.shown.to_ascii_lowercase(), arguments))
+        Ok(Node::Call(name.text.to_ascii_lowercase(), arguments))
     }
 
     fn check_call(&self, name: &Token<'_>, arguments: usize) -> Result<(), Error> {
-        let mut known = EVERYWHERE.iter().chain(self.scope.functions);
-        let Some(function) = known.find(|known| known.name.eq_ignore_ascii_case(name.shown)) else {
-            let unknown = Some(Unknown::Function(name.shown.to_owned()));
-            return Err(Error { unknown, ..self.refused("Unrecognized function", name) });
+        let mut known = GLOBAL_FUNCTIONS.iter().chain(self.scope.functions);
+        let Some(function) = known.find(|known| known.name.eq_ignore_ascii_case(name.text)) else {
+            let unknown = Some(UnknownName::Function(name.text.to_owned()));
+            return Err(Error { unknown, ..self.error_at("Unrecognized function", name) });
         };
-        if arguments < function.least {
-            return Err(self.refused("Too few parameters supplied", name));
+        if arguments < function.min_arguments {
+            return Err(self.error_at("Too few parameters supplied", name));
         }
-        if arguments > function.most {
-            return Err(self.refused("Too many parameters supplied", name));
+        if arguments > function.max_arguments {
+            return Err(self.error_at("Too many parameters supplied", name));
         }
         if function.name == "case" && arguments.is_multiple_of(2) {
             let what = "Even number of parameters supplied, requires an odd number of parameters";
-            return Err(self.refused(what, name));
+            return Err(self.error_at(what, name));
         }
         Ok(())
     }
 
-    fn refused(&self, what: &str, token: &Token<'_>) -> Error {
-        Error::at(Kind::Parsing, format!("{what}: '{}'", token.shown), self.text, token.at)
+    fn error_at(&self, what: &str, token: &Token<'_>) -> Error {
+        Error::at(Kind::Parsing, format!("{what}: '{}'", token.text), self.text, token.at)
     }
 
     fn unexpected(&self, token: &Token<'_>) -> Error {
-        self.refused("Unexpected symbol", token)
+        self.error_at("Unexpected symbol", token)
     }
 
     /// The current token is unexpected. At the end, names the last token, after which something is missing.
     fn unexpected_here(&self) -> Error {
         match (self.peek(), self.tokens.last()) {
             (Some(token), _) => self.unexpected(token),
-            (None, Some(last)) => self.refused("Unexpected end of expression", last),
-            (None, None) => Error::without_place(Kind::Parsing, "Unexpected end of expression"),
+            (None, Some(last)) => self.error_at("Unexpected end of expression", last),
+            (None, None) => Error::without_position(Kind::Parsing, "Unexpected end of expression"),
         }
     }
 }
 
-fn index_of(node: Node, index: Option<Node>) -> Node {
+fn index_node(node: Node, index: Option<Node>) -> Node {
     match index {
         None => Node::All(Box::new(node)),
         Some(index) => Node::Index(Box::new(node), Box::new(index)),

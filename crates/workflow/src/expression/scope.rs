@@ -20,7 +20,7 @@ impl Scope {
     }
 
     pub(crate) fn function_names(&self) -> impl Iterator<Item = &'static str> {
-        EVERYWHERE.iter().chain(self.functions).map(|function| function.name)
+        GLOBAL_FUNCTIONS.iter().chain(self.functions).map(|function| function.name)
     }
 
     pub(crate) fn has_context(&self, name: &str) -> bool {
@@ -33,20 +33,20 @@ pub struct Function {
     /// Compared without case.
     pub name: &'static str,
     /// The minimum number of arguments.
-    pub least: usize,
+    pub min_arguments: usize,
     /// The maximum number of arguments.
-    pub most: usize,
+    pub max_arguments: usize,
 }
 
 impl Function {
     #[must_use]
-    pub const fn new(name: &'static str, least: usize, most: usize) -> Self {
-        Self { name, least, most }
+    pub const fn new(name: &'static str, min: usize, max: usize) -> Self {
+        Self { name, min_arguments: min, max_arguments: max }
     }
 }
 
 /// Functions that are allowed in every expression.
-pub(crate) const EVERYWHERE: [Function; 8] = [
+pub(crate) const GLOBAL_FUNCTIONS: [Function; 8] = [
     Function::new("case", 3, usize::MAX),
     Function::new("contains", 2, 2),
     Function::new("endsWith", 2, 2),

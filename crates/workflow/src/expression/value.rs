@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::number;
-use crate::budget::ENTRY;
+use crate::budget::ENTRY_OVERHEAD_BYTES;
 
 /// A value. Arrays and objects are shared, and each equals only itself.
 #[derive(Debug, Clone)]
@@ -33,9 +33,9 @@ pub struct Array {
 #[derive(Debug, Clone, Default)]
 pub struct Object {
     entries: Vec<(Arc<str>, Value)>,
-    places: HashMap<Box<str>, usize>,
+    index_by_name: HashMap<Box<str>, usize>,
     /// Bytes of the longest name.
-    longest: usize,
+    longest_name_bytes: usize,
     /// Names in folded case whose values are withheld, with the reason.
     withheld: Vec<(String, Arc<str>)>,
 }
@@ -65,7 +65,7 @@ impl Value {
         Self::Array(Arc::new(Array { items, filtered: true }))
     }
 
-    /// About the bytes that a full copy would take. Shared parts count each time, as they do when the value is
+    /// Approximate size of a deep copy in bytes. Shared parts count each time, as they do when the value is
     /// written out.
     #[must_use]
     pub fn size(&self) -> usize {
@@ -114,7 +114,7 @@ impl Value {
         match self {
             Self::Null => Arc::from(""),
             Self::Boolean(value) => Arc::from(if *value { "true" } else { "false" }),
-            Self::Number(value) => Arc::from(number::coerce(*value)),
+            Self::Number(value) => Arc::from(number::to_rounded_text(*value)),
             Self::String(value) => Arc::clone(value),
             Self::Array(_) => Arc::from("Array"),
             Self::Object(_) => Arc::from("Object"),
@@ -188,7 +188,8 @@ impl Object {
         let mut all = Self::default();
         new.into_iter().for_each(|(name, value)| all.insert(name.as_ref(), value));
         self.iter().for_each(|(name, value)| all.insert(name, value.clone()));
-        let withheld = self.withheld.iter().filter(|(name, _)| !all.places.contains_key(name.as_str()));
+        let withheld =
+            self.withheld.iter().filter(|(name, _)| !all.index_by_name.contains_key(name.as_str()));
         all.withheld = withheld.cloned().collect();
         all
     }
@@ -208,10 +209,10 @@ impl Object {
     /// Adds a name. If it exists already, in any case, it keeps its first value.
     pub fn insert(&mut self, name: &str, value: Value) {
         let at = self.entries.len();
-        let place = self.places.entry(fold_case(name).into_boxed_str()).or_insert(at);
+        let place = self.index_by_name.entry(fold_case(name).into_boxed_str()).or_insert(at);
         if *place == at {
             self.entries.push((Arc::from(name), value));
-            self.longest = self.longest.max(name.len());
+            self.longest_name_bytes = self.longest_name_bytes.max(name.len());
         }
     }
 
@@ -220,10 +221,10 @@ impl Object {
     pub fn get(&self, name: &str) -> Option<&Value> {
         // An index after `*` is looked up in every item, so a long one must not be read each time. Folding keeps
         // the number of characters, and each has at most four bytes.
-        if name.len() > 4 * self.longest {
+        if name.len() > 4 * self.longest_name_bytes {
             return None;
         }
-        self.places.get(fold_case(name).as_str()).map(|at| &self.entries[*at].1)
+        self.index_by_name.get(fold_case(name).as_str()).map(|at| &self.entries[*at].1)
     }
 
     /// Withholds the value of a name. An expression that uses it, or the whole context, fails with `why`.
@@ -241,7 +242,11 @@ impl Object {
     /// See [`Value::size`].
     pub(crate) fn size(&self) -> usize {
         // Each name is stored as written and in folded case.
-        ENTRY + self.iter().map(|(name, value)| ENTRY + 2 * name.len() + value.size()).sum::<usize>()
+        ENTRY_OVERHEAD_BYTES
+            + self
+                .iter()
+                .map(|(name, value)| ENTRY_OVERHEAD_BYTES + 2 * name.len() + value.size())
+                .sum::<usize>()
     }
 
     /// In order.

@@ -2,18 +2,18 @@
 
 use domain::{Hook, Runtime, Variables};
 
-use super::fields::{Entry, entries, get, plain};
+use super::fields::{Entry, entries, get, literal_text};
 use super::step::{self, Step, steps};
 use crate::compile::variables;
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut};
+use crate::diagnostic::{At, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::expression::Expression;
 use crate::schema;
 use crate::template::{Content, Template};
 use crate::yaml::{self, Node, Value};
 
 /// What `runs.using` may be.
-const USING: &str = "composite, docker, node12, node16, node20, node24";
+const SUPPORTED_RUNTIMES: &str = "composite, docker, node12, node16, node20, node24";
 
 /// An action, as its `action.yml` describes it.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,7 +43,7 @@ pub struct ActionInput {
 
 impl ActionFile {
     /// A directory that has a Dockerfile and no `action.yml`.
-    pub(crate) fn of_dockerfile(name: &str) -> Self {
+    pub(crate) fn from_dockerfile(name: &str) -> Self {
         let runtime = Runtime::Container { image: name.to_owned(), args: None, env: Vec::new() };
         let (pre, main, post) = (Hook::default(), String::new(), Hook::default());
         Self { inputs: Vec::new(), runs: Runs::Program { runtime, pre, main, post } }
@@ -51,16 +51,16 @@ impl ActionFile {
 }
 
 /// Returns the action with its template, if it could be read, and its problems.
-pub(crate) fn action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Complaints) {
-    let mut c = Complaints::default();
+pub(crate) fn parse_action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Diagnostics) {
+    let mut diags = Diagnostics::default();
     let node = match yaml::parse(bytes) {
         Ok(node) => node,
         Err(error) => {
-            c.add(error);
-            return (None, c);
+            diags.add(error);
+            return (None, diags);
         }
     };
-    let (using, at) = using(&node);
+    let (using, at) = find_runtime(&node);
     let (definition, node_version) = match using.to_ascii_lowercase().as_str() {
         "" | "composite" => (&schema::COMPOSITE_ACTION, 0),
         "docker" => (&schema::CONTAINER_ACTION, 0),
@@ -68,25 +68,28 @@ pub(crate) fn action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Complaint
         "node12" | "node16" | "node20" => (&schema::NODE_ACTION, 20),
         "node24" => (&schema::NODE_ACTION, 24),
         _ => {
-            let using = cut(&using);
-            c.unsupported(at, format!("actions with using: {using:?} are not supported. Allowed: {USING}"));
-            return (None, c);
+            let using = excerpt(&using);
+            diags.unsupported(
+                at,
+                format!("actions with using: {using:?} are not supported. Allowed: {SUPPORTED_RUNTIMES}"),
+            );
+            return (None, diags);
         }
     };
-    let template = schema::read(&node, definition, &mut c);
-    let Some(runs) = get(&template, "runs") else { return (None, c) };
-    schema::refuse_whole_expressions(&template, definition, &mut c);
+    let template = schema::read(&node, definition, &mut diags);
+    let Some(runs) = get(&template, "runs") else { return (None, diags) };
+    schema::refuse_whole_expressions(&template, definition, &mut diags);
     let runs = match node_version {
-        0 if using.eq_ignore_ascii_case("docker") => of_container(runs, &mut c),
-        0 => of_steps(runs, get(&template, "outputs"), &mut c),
-        version => of_node(runs, version, &mut c),
+        0 if using.eq_ignore_ascii_case("docker") => parse_container_runs(runs, &mut diags),
+        0 => parse_composite_runs(runs, get(&template, "outputs"), &mut diags),
+        version => parse_node_runs(runs, version, &mut diags),
     };
     let inputs = get(&template, "inputs").map(inputs).unwrap_or_default();
-    (Some((ActionFile { inputs, runs }, template)), c)
+    (Some((ActionFile { inputs, runs }, template)), diags)
 }
 
 /// The value of `runs.using`, which decides what else the file may have.
-fn using(node: &Node) -> (String, At) {
+fn find_runtime(node: &Node) -> (String, At) {
     let under = |node: &Node, name: &str| match &node.value {
         Value::Map(entries) => {
             entries.iter().find(|(key, _)| key.text == name).map(|(_, value)| value.clone())
@@ -99,49 +102,51 @@ fn using(node: &Node) -> (String, At) {
     }
 }
 
-fn of_steps(runs: &Template, outputs: Option<&Template>, c: &mut Complaints) -> Runs {
-    let read = get(runs, "steps").map(|node| steps(node, &schema::ACTION_CONDITION, c)).unwrap_or_default();
+fn parse_composite_runs(runs: &Template, outputs: Option<&Template>, diags: &mut Diagnostics) -> Runs {
+    let read =
+        get(runs, "steps").map(|node| steps(node, &schema::ACTION_CONDITION, diags)).unwrap_or_default();
     for step in &read {
         if let step::Action::Run { shell: None, .. } = step.action {
-            c.invalid(step.at, "Required property is missing: shell");
+            diags.invalid(step.at, "Required property is missing: shell");
         }
     }
     Runs::Steps { steps: read, outputs: outputs.map(self::outputs).unwrap_or_default() }
 }
 
-fn of_node(runs: &Template, version: u16, c: &mut Complaints) -> Runs {
-    let (pre, post) = (hook(runs, "pre", "pre-if", c), hook(runs, "post", "post-if", c));
-    Runs::Program { runtime: Runtime::Node { version }, pre, main: word(runs, "main"), post }
+fn parse_node_runs(runs: &Template, version: u16, diags: &mut Diagnostics) -> Runs {
+    let (pre, post) = (hook(runs, "pre", "pre-if", diags), hook(runs, "post", "post-if", diags));
+    Runs::Program { runtime: Runtime::Node { version }, pre, main: text_or_empty(runs, "main"), post }
 }
 
-fn of_container(runs: &Template, c: &mut Complaints) -> Runs {
+fn parse_container_runs(runs: &Template, diags: &mut Diagnostics) -> Runs {
     let args = get(runs, "args").map(|args| match &args.content {
-        Content::List(items) => items.iter().filter_map(single).collect(),
+        Content::List(items) => items.iter().filter_map(scalar_source).collect(),
         _ => Vec::new(),
     });
-    let runtime = Runtime::Container { image: word(runs, "image"), args, env: variables(get(runs, "env")) };
-    let pre = hook(runs, "pre-entrypoint", "pre-if", c);
-    let post = hook(runs, "post-entrypoint", "post-if", c);
-    Runs::Program { runtime, pre, main: word(runs, "entrypoint"), post }
+    let runtime =
+        Runtime::Container { image: text_or_empty(runs, "image"), args, env: variables(get(runs, "env")) };
+    let pre = hook(runs, "pre-entrypoint", "pre-if", diags);
+    let post = hook(runs, "post-entrypoint", "post-if", diags);
+    Runs::Program { runtime, pre, main: text_or_empty(runs, "entrypoint"), post }
 }
 
-fn hook(runs: &Template, program: &str, condition: &str, c: &mut Complaints) -> Hook {
-    let hook = Hook { program: word(runs, program), condition: word(runs, condition) };
+fn hook(runs: &Template, program: &str, condition: &str, diags: &mut Diagnostics) -> Hook {
+    let hook = Hook { program: text_or_empty(runs, program), condition: text_or_empty(runs, condition) };
     if let Some(node) = get(runs, condition)
         && let Err(error) = Expression::parse(hook.condition.trim(), &schema::ACTION_CONDITION)
     {
-        c.invalid(node.at, schema::explained(&error, &schema::ACTION_CONDITION));
+        diags.invalid(node.at, schema::message_with_hint(&error, &schema::ACTION_CONDITION));
     }
     hook
 }
 
 /// Empty if the key is missing.
-fn word(runs: &Template, name: &str) -> String {
-    get(runs, name).and_then(plain).map(|found| found.value).unwrap_or_default()
+fn text_or_empty(runs: &Template, name: &str) -> String {
+    get(runs, name).and_then(literal_text).map(|found| found.value).unwrap_or_default()
 }
 
 /// A single value as text, with expressions in `${{ }}`.
-fn single(node: &Template) -> Option<String> {
+fn scalar_source(node: &Template) -> Option<String> {
     let key = Template { at: node.at, content: Content::Text("x".to_owned()) };
     let map = Template { at: node.at, content: Content::Map(vec![(key, node.clone())]) };
     variables(Some(&map)).pop().map(|(_, value)| value)
@@ -150,12 +155,12 @@ fn single(node: &Template) -> Option<String> {
 fn inputs(template: &Template) -> Vec<ActionInput> {
     let input = |entry: Entry<'_>| ActionInput {
         name: entry.key.to_owned(),
-        default: get(entry.value, "default").and_then(single),
+        default: get(entry.value, "default").and_then(scalar_source),
     };
     entries(template).map(input).collect()
 }
 
 fn outputs(template: &Template) -> Variables {
-    let output = |entry: Entry<'_>| Some((entry.key.to_owned(), single(get(entry.value, "value")?)?));
+    let output = |entry: Entry<'_>| Some((entry.key.to_owned(), scalar_source(get(entry.value, "value")?)?));
     entries(template).filter_map(output).collect()
 }

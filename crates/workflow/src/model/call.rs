@@ -11,9 +11,9 @@ use super::fields::{Dynamic, entries};
 use super::job::{Call, Job, Secrets, Work};
 use super::permissions::{Level, Permissions};
 use super::workflow::Workflow;
-use crate::complaints::Complaints;
-use crate::diagnostic::{Diagnostic, cut};
-use crate::library::{Library, Used, seen_from};
+use crate::diagnostic::{Diagnostic, excerpt};
+use crate::diagnostic_list::Diagnostics;
+use crate::file_cache::{FileCache, FileTracker, qualify_uses};
 use crate::remote::Remote;
 
 /// Provides the files of called workflows and actions.
@@ -45,7 +45,7 @@ pub enum Pinned {
     At(ActionSource),
 }
 
-/// Includes the first workflow. The same as GitHub's.
+/// GitHub's limit, which counts the first workflow too.
 const MAX_LEVELS: usize = 10;
 /// Different called files, including those that called workflows call. The same as GitHub's.
 const MAX_FILES: usize = 50;
@@ -59,29 +59,35 @@ const MAX_CALLS: usize = 256;
 /// `permissions` are the repository's, for callers that do not set their own.
 #[must_use]
 pub fn check_calls(workflow: &Workflow, files: &dyn Files, permissions: &Permissions) -> Vec<Diagnostic> {
-    calls(workflow, None, &Used::new(&Library::new(files)), permissions)
+    check_and_record_calls(workflow, None, &FileTracker::new(&FileCache::new(files)), permissions)
 }
 
 /// As [`check_calls`], and records the files in `files`.
-pub(crate) fn calls(
+pub(crate) fn check_and_record_calls(
     workflow: &Workflow,
     source: Option<&ActionSource>,
-    files: &Used<'_>,
+    files: &FileTracker<'_>,
     permissions: &Permissions,
 ) -> Vec<Diagnostic> {
-    let mut c = Complaints::default();
-    Calls { files, called: HashSet::new(), followed: 0 }.check(workflow, source, permissions, 1, &mut c);
-    c.sorted()
+    let mut diags = Diagnostics::default();
+    CallChecker { files, called: HashSet::new(), followed: 0 }.check(
+        workflow,
+        source,
+        permissions,
+        1,
+        &mut diags,
+    );
+    diags.into_errors()
 }
 
-struct Calls<'a> {
-    files: &'a Used<'a>,
+struct CallChecker<'a> {
+    files: &'a FileTracker<'a>,
     /// The values of `uses` that were followed.
     called: HashSet<String>,
     followed: usize,
 }
 
-impl Calls<'_> {
+impl CallChecker<'_> {
     /// `level` is 1 for the first workflow. `source` is where the workflow is, if in another repository.
     fn check(
         &mut self,
@@ -89,77 +95,85 @@ impl Calls<'_> {
         source: Option<&ActionSource>,
         permissions: &Permissions,
         level: usize,
-        c: &mut Complaints,
+        diags: &mut Diagnostics,
     ) {
         for job in &workflow.jobs {
             let Work::Call(call) = &job.work else { continue };
             let at = call.workflow.at;
             if level >= MAX_LEVELS {
-                c.invalid(at, format!("workflow calls are nested more than {MAX_LEVELS} levels deep"));
+                diags.invalid(at, format!("workflow calls are nested more than {MAX_LEVELS} levels deep"));
                 return;
             }
             self.followed += 1;
             if self.followed > MAX_CALLS {
-                c.unsupported(at, format!("more than {MAX_CALLS} calls to other workflows"));
+                diags.unsupported(at, format!("more than {MAX_CALLS} calls to other workflows"));
                 return;
             }
-            let uses = seen_from(&call.workflow.value, source);
+            let uses = qualify_uses(&call.workflow.value, source);
             self.called.insert(uses.clone().into_owned());
             if self.called.len() > MAX_FILES {
-                c.invalid(at, format!("more than {MAX_FILES} different workflows are called"));
+                diags.invalid(at, format!("more than {MAX_FILES} different workflows are called"));
                 return;
             }
             if Remote::parse(&uses).is_some_and(|remote| self.files.pin(&remote) == Pinned::Unknown) {
                 continue;
             }
             let Some(read) = self.files.workflow(&uses) else {
-                c.invalid(at, "Unable to find reusable workflow");
+                diags.invalid(at, "Unable to find reusable workflow");
                 continue;
             };
-            let (called, wrong) = &*read;
-            let mut found = wrong.clone();
-            if let Some(called) = called.as_ref().filter(|_| wrong.is_empty()) {
-                check(call, called, c);
+            let (called, errors) = &*read;
+            let mut found = errors.clone();
+            if let Some(called) = called.as_ref().filter(|_| errors.is_empty()) {
+                check(call, called, diags);
                 let allowed =
                     job.permissions.as_ref().or(workflow.permissions.as_ref()).unwrap_or(permissions);
-                check_permissions(job, call, called, allowed, c);
-                let mut within = Complaints::default();
-                let source = self.files.source_of(&uses);
+                check_permissions(job, call, called, allowed, diags);
+                let mut within = Diagnostics::default();
+                let source = self.files.resolve_source(&uses);
                 self.check(called, source.as_ref(), allowed, level + 1, &mut within);
-                found = within.sorted();
+                found = within.into_errors();
             }
             if let Some(first) = found.first() {
-                let message = format!("Error from called workflow {}:{first}", cut(&call.workflow.value));
-                c.add(at.says_of(first.kind, message));
+                let message = format!("Error from called workflow {}:{first}", excerpt(&call.workflow.value));
+                diags.add(at.diagnostic(first.kind, message));
             }
         }
     }
 }
 
-fn check(call: &Call, called: &Workflow, c: &mut Complaints) {
+fn check(call: &Call, called: &Workflow, diags: &mut Diagnostics) {
     let at = call.workflow.at;
-    let Some(takes) = called.on.iter().find(|trigger| trigger.event.value == "workflow_call") else {
-        c.invalid(at, "workflow_call key is not defined in the referenced workflow.");
+    let Some(callee_trigger) = called.on.iter().find(|trigger| trigger.event.value == "workflow_call") else {
+        diags.invalid(at, "workflow_call key is not defined in the referenced workflow.");
         return;
     };
-    let inputs: Vec<_> = takes.inputs.iter().map(|one| (one.name.value.as_str(), one.required)).collect();
-    let given: Vec<_> = call.with.iter().flat_map(entries).collect();
-    compare(&inputs, &given, "Input", "input", call, c);
-    let secrets: Vec<_> = takes.secrets.iter().map(|one| (one.name.value.as_str(), one.required)).collect();
-    let given: Vec<_> = match &call.secrets {
+    let inputs: Vec<_> =
+        callee_trigger.inputs.iter().map(|one| (one.name.value.as_str(), one.required)).collect();
+    let provided: Vec<_> = call.with.iter().flat_map(entries).collect();
+    check_arguments(&inputs, &provided, "Input", "input", call, diags);
+    let secrets: Vec<_> =
+        callee_trigger.secrets.iter().map(|one| (one.name.value.as_str(), one.required)).collect();
+    let provided: Vec<_> = match &call.secrets {
         // Every secret is passed, so there is nothing to compare.
         Secrets::Inherit => return,
         Secrets::Nothing => Vec::new(),
-        Secrets::Given(given) => entries(given).collect(),
+        Secrets::Given(provided) => entries(provided).collect(),
     };
-    compare(&secrets, &given, "Secret", "secret", call, c);
+    check_arguments(&secrets, &provided, "Secret", "secret", call, diags);
 }
 
 /// A called workflow must not ask for more permissions than its caller has.
-fn check_permissions(job: &Job, call: &Call, called: &Workflow, allowed: &Permissions, c: &mut Complaints) {
-    let workflow = cut(&call.workflow.value);
+fn check_permissions(
+    job: &Job,
+    call: &Call,
+    called: &Workflow,
+    allowed: &Permissions,
+    diags: &mut Diagnostics,
+) {
+    let workflow = excerpt(&call.workflow.value);
     let mut complain = |who: String, asked: &Permissions| {
-        let beyond = asked.beyond(allowed);
+        let beyond = asked.exceeding(allowed);
         if beyond.is_empty() {
             return;
         }
@@ -169,7 +183,7 @@ fn check_permissions(job: &Job, call: &Call, called: &Workflow, allowed: &Permis
         };
         let (asked, allowed) = (list(|one| one.1), list(|one| one.2));
         let message = format!("Error calling workflow '{workflow}'. The {who} is requesting '{asked}'");
-        c.invalid(job.id.at, format!("{message}, but is only allowed '{allowed}'."));
+        diags.invalid(job.id.at, format!("{message}, but is only allowed '{allowed}'."));
     };
     if let Some(asked) = &called.permissions {
         complain(format!("workflow '{workflow}'"), asked);
@@ -177,35 +191,35 @@ fn check_permissions(job: &Job, call: &Call, called: &Workflow, allowed: &Permis
     for nested in &called.jobs {
         if let Some(asked) = &nested.permissions {
             let name = match nested.name.as_ref().map(|name| &name.value) {
-                Some(Dynamic::Is(name)) => name,
+                Some(Dynamic::Literal(name)) => name,
                 _ => &nested.id.value,
             };
-            complain(format!("nested job '{}'", cut(name)), asked);
+            complain(format!("nested job '{}'", excerpt(name)), asked);
         }
     }
 }
 
 /// Reports required values that are not given, and given values that are not declared. Names are compared
 /// without case.
-fn compare(
-    taken: &[(&str, bool)],
-    given: &[super::fields::Entry<'_>],
+fn check_arguments(
+    declared: &[(&str, bool)],
+    provided: &[super::fields::Entry<'_>],
     capital: &str,
     word: &str,
     call: &Call,
-    c: &mut Complaints,
+    diags: &mut Diagnostics,
 ) {
-    let given_names: HashSet<_> = given.iter().map(|entry| entry.key.to_ascii_lowercase()).collect();
-    for (name, _) in taken.iter().filter(|(_, required)| *required) {
+    let given_names: HashSet<_> = provided.iter().map(|entry| entry.key.to_ascii_lowercase()).collect();
+    for (name, _) in declared.iter().filter(|(_, required)| *required) {
         if !given_names.contains(&name.to_ascii_lowercase()) {
-            let message = format!("{capital} {} is required, but not provided while calling.", cut(name));
-            c.invalid(call.workflow.at, message);
+            let message = format!("{capital} {} is required, but not provided while calling.", excerpt(name));
+            diags.invalid(call.workflow.at, message);
         }
     }
-    let taken_names: HashSet<_> = taken.iter().map(|(name, _)| name.to_ascii_lowercase()).collect();
-    for entry in given.iter().filter(|entry| !taken_names.contains(&entry.key.to_ascii_lowercase())) {
-        let name = cut(entry.key);
+    let taken_names: HashSet<_> = declared.iter().map(|(name, _)| name.to_ascii_lowercase()).collect();
+    for entry in provided.iter().filter(|entry| !taken_names.contains(&entry.key.to_ascii_lowercase())) {
+        let name = excerpt(entry.key);
         let message = format!("Invalid {word}, {name} is not defined in the referenced workflow.");
-        c.invalid(entry.value.at, message);
+        diags.invalid(entry.value.at, message);
     }
 }

@@ -1,11 +1,12 @@
 //! Reads `concurrency`.
 
-use super::fields::{Dynamic, Located, boolean, get, plain, text};
-use crate::complaints::Complaints;
+use super::fields::{Dynamic, Located, boolean, get, literal_text, text};
+use crate::diagnostic_list::Diagnostics;
 use crate::template::Template;
 
 /// The error message if both are set.
-pub(crate) const BOTH: &str = "queue: max and cancel-in-progress: true cannot be used together";
+pub(crate) const QUEUE_AND_CANCEL_CONFLICT: &str =
+    "queue: max and cancel-in-progress: true cannot be used together";
 
 /// Of a group, only one run or job runs at a time.
 #[derive(Debug, Clone, PartialEq)]
@@ -25,15 +26,15 @@ pub enum Queue {
     Max,
 }
 
-pub(super) fn concurrency(template: &Template, c: &mut Complaints) -> Option<Concurrency> {
+pub(super) fn concurrency(template: &Template, diags: &mut Diagnostics) -> Option<Concurrency> {
     if let Some(group) = text(template) {
         return Some(Concurrency { group, cancel_in_progress: None, queue: Queue::Single });
     }
     let cancel_in_progress = get(template, "cancel-in-progress").and_then(boolean);
-    let queue = match get(template, "queue").and_then(plain) {
+    let queue = match get(template, "queue").and_then(literal_text) {
         Some(queue) if queue.value == "max" => {
-            if cancel_in_progress.as_ref().is_some_and(|found| found.value == Dynamic::Is(true)) {
-                c.invalid(queue.at, BOTH);
+            if cancel_in_progress.as_ref().is_some_and(|found| found.value == Dynamic::Literal(true)) {
+                diags.invalid(queue.at, QUEUE_AND_CANCEL_CONFLICT);
             }
             Queue::Max
         }

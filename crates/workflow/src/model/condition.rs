@@ -1,10 +1,10 @@
 //! Reads `if` of a job or a step. Rules: GitHub, "Using conditions"; actions/languageservices
 //! `workflow-parser/src/model/converter/if-condition.ts`.
 
-use crate::complaints::Complaints;
 use crate::diagnostic::At;
+use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Expression, Scope};
-use crate::schema::explained;
+use crate::schema::message_with_hint;
 use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -19,24 +19,26 @@ pub struct Condition {
 }
 
 /// The default condition, `success()`.
-pub(super) fn without(scope: &Scope) -> Option<Condition> {
+pub(super) fn default_condition(scope: &Scope) -> Option<Condition> {
     let expression = Expression::parse(SUCCESS, scope).ok()?;
     Some(Condition { at: At::START, expression, written: SUCCESS.to_owned() })
 }
 
 const SUCCESS: &str = "success()";
 /// For `${{ a }} == 'b'`.
-const TEXT_AROUND: &str = "there is text outside ${{ }}; put the whole condition inside, or leave ${{ }} out";
+const SURROUNDING_TEXT_HINT: &str =
+    "there is text outside ${{ }}; put the whole condition inside, or leave ${{ }} out";
 /// For a block scalar.
-const LINE_END: &str =
+const TRAILING_NEWLINE_HINT: &str =
     "there is a line break or a space after ${{ }}; write it on one line, or use |- instead of |";
 
-pub(super) fn condition(template: &Template, scope: &Scope, c: &mut Complaints) -> Option<Condition> {
+pub(super) fn condition(template: &Template, scope: &Scope, diags: &mut Diagnostics) -> Option<Condition> {
     let written = match &template.content {
         Content::Expression(expression) => {
-            if let Some(around) = expression.text_around() {
-                let why = if around.trim().is_empty() { LINE_END } else { TEXT_AROUND };
-                c.warn(template.at, format!("this condition is always true: {why}"));
+            if let Some(around) = expression.surrounding_text() {
+                let why =
+                    if around.trim().is_empty() { TRAILING_NEWLINE_HINT } else { SURROUNDING_TEXT_HINT };
+                diags.warn(template.at, format!("this condition is always true: {why}"));
             }
             expression.text().to_owned()
         }
@@ -45,7 +47,7 @@ pub(super) fn condition(template: &Template, scope: &Scope, c: &mut Complaints) 
     let parsed = match written.as_str() {
         "" => Expression::parse(SUCCESS, scope),
         written => Expression::parse(written, scope).and_then(|expression| {
-            if expression.asks_for_status() {
+            if expression.has_status_function() {
                 return Ok(expression);
             }
             Expression::parse(&format!("{SUCCESS} && ({written})"), scope)
@@ -54,7 +56,7 @@ pub(super) fn condition(template: &Template, scope: &Scope, c: &mut Complaints) 
     match parsed {
         Ok(expression) => Some(Condition { at: template.at, expression, written }),
         Err(error) => {
-            c.invalid(template.at, explained(&error, scope));
+            diags.invalid(template.at, message_with_hint(&error, scope));
             None
         }
     }

@@ -2,7 +2,7 @@
 //! `workflow-parser/src/model/converter/container.ts`.
 
 use super::fields::{Dynamic, Located, entries, get, keys, text, text_list};
-use crate::complaints::Complaints;
+use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -35,30 +35,30 @@ pub struct Service {
     pub container: Container,
 }
 
-pub(super) fn container(template: &Template, c: &mut Complaints) -> Container {
+pub(super) fn container(template: &Template, diags: &mut Diagnostics) -> Container {
     let is_map = matches!(template.content, Content::Map(_));
-    let of = |key: &str| get(template, key).and_then(text);
+    let field = |key: &str| get(template, key).and_then(text);
     let list = |key: &str| get(template, key).map(text_list).unwrap_or_default();
-    let image = if is_map { of("image") } else { text(template) };
+    let image = if is_map { field("image") } else { text(template) };
     if image.is_none() && !template.is_dynamic() {
-        c.invalid(template.at, "Container image cannot be empty");
+        diags.invalid(template.at, "Container image cannot be empty");
     }
     Container {
         image,
         env: get(template, "env").cloned(),
         ports: list("ports"),
         volumes: list("volumes"),
-        options: of("options"),
+        options: field("options"),
         credentials: get(template, "credentials").cloned(),
-        entrypoint: of("entrypoint"),
-        command: of("command"),
+        entrypoint: field("entrypoint"),
+        command: field("command"),
         keys: keys(template),
         written: template.clone(),
     }
 }
 
-pub(super) fn services(template: &Template, c: &mut Complaints) -> Vec<Service> {
+pub(super) fn services(template: &Template, diags: &mut Diagnostics) -> Vec<Service> {
     entries(template)
-        .map(|entry| Service { name: entry.name(), container: container(entry.value, c) })
+        .map(|entry| Service { name: entry.name(), container: container(entry.value, diags) })
         .collect()
 }

@@ -6,19 +6,19 @@ const MONTHS: [&str; 12] =
 const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 /// The allowed values of a field.
-struct Range {
-    least: u32,
-    most: u32,
+struct CronField {
+    min: u32,
+    max: u32,
     /// Names for the numbers, starting with `least`.
     names: &'static [&'static str],
 }
 
-const FIELDS: [Range; 5] = [
-    Range { least: 0, most: 59, names: &[] },
-    Range { least: 0, most: 23, names: &[] },
-    Range { least: 1, most: 31, names: &[] },
-    Range { least: 1, most: 12, names: &MONTHS },
-    Range { least: 0, most: 6, names: &DAYS },
+const FIELDS: [CronField; 5] = [
+    CronField { min: 0, max: 59, names: &[] },
+    CronField { min: 0, max: 23, names: &[] },
+    CronField { min: 1, max: 31, names: &[] },
+    CronField { min: 1, max: 12, names: &MONTHS },
+    CronField { min: 0, max: 6, names: &DAYS },
 ];
 
 /// Rewrites a cron expression so that every cron library understands it: a number with a step, such as `3/5`,
@@ -33,13 +33,13 @@ pub fn cron(text: &str) -> Option<String> {
     Some(read.collect::<Option<Vec<_>>>()?.join(" "))
 }
 
-impl Range {
+impl CronField {
     fn read(&self, field: &str) -> Option<String> {
         let part = |part| {
             self.allows(part).then_some(())?;
             Some(match part.split_once('/') {
                 Some((first, step)) if self.number(first).is_some() => {
-                    format!("{first}-{}/{step}", self.most)
+                    format!("{first}-{}/{step}", self.max)
                 }
                 _ => part.to_owned(),
             })
@@ -53,8 +53,8 @@ impl Range {
             Some((range, step)) => (range, Some(step)),
             None => (part, None),
         };
-        let step_fine = step
-            .is_none_or(|step| digits(step).is_some_and(|n| n > 0 && (self.least..=self.most).contains(&n)));
+        let step_fine =
+            step.is_none_or(|step| digits(step).is_some_and(|n| n > 0 && (self.min..=self.max).contains(&n)));
         let range_fine = match range.split_once('-') {
             Some((first, last)) => {
                 matches!((self.number(first), self.number(last)), (Some(first), Some(last)) if first <= last)
@@ -66,8 +66,8 @@ impl Range {
 
     fn number(&self, text: &str) -> Option<u32> {
         let named = self.names.iter().position(|name| name.eq_ignore_ascii_case(text));
-        let number = named.map(|at| self.least + at as u32).or_else(|| digits(text))?;
-        (self.least..=self.most).contains(&number).then_some(number)
+        let number = named.map(|at| self.min + at as u32).or_else(|| digits(text))?;
+        (self.min..=self.max).contains(&number).then_some(number)
     }
 }
 

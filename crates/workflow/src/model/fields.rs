@@ -15,7 +15,7 @@ pub struct Located<T> {
 /// A value from the file, or an expression that is evaluated later.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Dynamic<T> {
-    Is(T),
+    Literal(T),
     Computed(Expression),
 }
 
@@ -24,7 +24,7 @@ impl<T> Dynamic<T> {
     #[must_use]
     pub fn known(&self) -> Option<&T> {
         match self {
-            Self::Is(value) => Some(value),
+            Self::Literal(value) => Some(value),
             Self::Computed(_) => None,
         }
     }
@@ -68,19 +68,19 @@ pub(super) fn get<'a>(template: &'a Template, key: &str) -> Option<&'a Template>
 pub(super) fn text(template: &Template) -> Option<Located<Dynamic<String>>> {
     let value = match &template.content {
         Content::Expression(expression) => Dynamic::Computed(expression.clone()),
-        _ => Dynamic::Is(template.text()?),
+        _ => Dynamic::Literal(template.text()?),
     };
     Some(Located { at: template.at, value })
 }
 
 /// Text only, where expressions are not allowed.
-pub(super) fn plain(template: &Template) -> Option<Located<String>> {
+pub(super) fn literal_text(template: &Template) -> Option<Located<String>> {
     Some(Located { at: template.at, value: template.text()? })
 }
 
 pub(super) fn boolean(template: &Template) -> Option<Located<Dynamic<bool>>> {
     let value = match &template.content {
-        Content::Boolean(value) => Dynamic::Is(*value),
+        Content::Boolean(value) => Dynamic::Literal(*value),
         Content::Expression(expression) => Dynamic::Computed(expression.clone()),
         _ => return None,
     };
@@ -89,7 +89,7 @@ pub(super) fn boolean(template: &Template) -> Option<Located<Dynamic<bool>>> {
 
 pub(super) fn number(template: &Template) -> Option<Located<Dynamic<f64>>> {
     let value = match &template.content {
-        Content::Number(value) => Dynamic::Is(*value),
+        Content::Number(value) => Dynamic::Literal(*value),
         Content::Expression(expression) => Dynamic::Computed(expression.clone()),
         _ => return None,
     };
@@ -97,10 +97,10 @@ pub(super) fn number(template: &Template) -> Option<Located<Dynamic<f64>>> {
 }
 
 /// A single text or a list, where expressions are not allowed.
-pub(super) fn plain_list(template: &Template) -> Vec<Located<String>> {
+pub(super) fn literal_list(template: &Template) -> Vec<Located<String>> {
     match &template.content {
-        Content::List(items) => items.iter().filter_map(plain).collect(),
-        _ => plain(template).into_iter().collect(),
+        Content::List(items) => items.iter().filter_map(literal_text).collect(),
+        _ => literal_text(template).into_iter().collect(),
     }
 }
 

@@ -2,8 +2,8 @@
 //! actions/languageservices `workflow-parser/src/model/converter/workflow-dispatch.ts` and
 //! `workflow-call.ts`.
 
-use super::fields::{Dynamic, Located, boolean, entries, get, plain, plain_list};
-use crate::complaints::Complaints;
+use super::fields::{Dynamic, Located, boolean, entries, get, literal_list, literal_text};
+use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -35,8 +35,8 @@ pub struct Secret {
     pub required: bool,
 }
 
-pub(super) fn inputs(template: &Template, c: &mut Complaints) -> Vec<Input> {
-    entries(template).map(|entry| input(entry.name(), entry.value, c)).collect()
+pub(super) fn inputs(template: &Template, diags: &mut Diagnostics) -> Vec<Input> {
+    entries(template).map(|entry| input(entry.name(), entry.value, diags)).collect()
 }
 
 pub(super) fn secrets(template: &Template) -> Vec<Secret> {
@@ -45,23 +45,24 @@ pub(super) fn secrets(template: &Template) -> Vec<Secret> {
 
 fn required(template: &Template) -> bool {
     let required = get(template, "required").and_then(boolean);
-    required.is_some_and(|required| required.value == Dynamic::Is(true))
+    required.is_some_and(|required| required.value == Dynamic::Literal(true))
 }
 
-fn input(name: Located<String>, template: &Template, c: &mut Complaints) -> Input {
+fn input(name: Located<String>, template: &Template, diags: &mut Diagnostics) -> Input {
     let options = get(template, "options")
-        .map(|options| plain_list(options).into_iter().map(|option| option.value).collect::<Vec<_>>());
-    let kind = match (get(template, "type").and_then(plain).map(|kind| kind.value).as_deref(), options) {
+        .map(|options| literal_list(options).into_iter().map(|option| option.value).collect::<Vec<_>>());
+    let kind = match (get(template, "type").and_then(literal_text).map(|kind| kind.value).as_deref(), options)
+    {
         (Some("choice"), options) => {
             let options = options.unwrap_or_default();
             if options.is_empty() {
-                c.invalid(template.at, "Missing 'options' for choice input");
+                diags.invalid(template.at, "Missing 'options' for choice input");
             }
             InputKind::Choice(options)
         }
         (kind, options) => {
             if options.is_some() {
-                c.invalid(template.at, "Input type is not 'choice', but 'options' is defined");
+                diags.invalid(template.at, "Input type is not 'choice', but 'options' is defined");
             }
             match kind {
                 Some("boolean") => InputKind::Boolean,
@@ -73,13 +74,13 @@ fn input(name: Located<String>, template: &Template, c: &mut Complaints) -> Inpu
     };
     let default = get(template, "default").cloned();
     if let Some(default) = &default {
-        check_default(&kind, default, c);
+        check_default(&kind, default, diags);
     }
-    let description = get(template, "description").and_then(plain).map(|text| text.value);
+    let description = get(template, "description").and_then(literal_text).map(|text| text.value);
     Input { name, kind, required: required(template), default, description }
 }
 
-fn check_default(kind: &InputKind, default: &Template, c: &mut Complaints) {
+fn check_default(kind: &InputKind, default: &Template, diags: &mut Diagnostics) {
     let expected = match kind {
         InputKind::Boolean => "BooleanToken",
         InputKind::Number => return,
@@ -93,6 +94,6 @@ fn check_default(kind: &InputKind, default: &Template, c: &mut Complaints) {
     };
     if found != expected {
         let message = "encountered while reading 'input default'. The type";
-        c.invalid(default.at, format!("Unexpected type '{found}' {message} '{expected}' was expected."));
+        diags.invalid(default.at, format!("Unexpected type '{found}' {message} '{expected}' was expected."));
     }
 }

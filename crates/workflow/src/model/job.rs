@@ -1,20 +1,20 @@
 //! Reads jobs. Rules: actions/languageservices `workflow-parser/src/model/converter/job.ts`.
 
 use super::concurrency::{Concurrency, concurrency};
-use super::condition::{Condition, condition, without};
+use super::condition::{Condition, condition, default_condition};
 use super::container::{Container, Service, container, services};
 use super::environment::{Deployment, deployment};
-use super::fields::{Dynamic, Entry, Located, boolean, get, keys, number, plain, plain_list, text};
-use super::identifier::Ids;
+use super::fields::{Dynamic, Entry, Located, boolean, get, keys, literal_list, literal_text, number, text};
+use super::identifier::IdRegistry;
 use super::permissions::{Permissions, permissions};
 use super::runs_on::{RunsOn, runs_on};
 use super::step::{Step, steps};
 use super::strategy::{Strategy, strategy};
 use super::workflow::{Defaults, cache_mode, defaults};
-use crate::complaints::Complaints;
 use crate::diagnostic::At;
+use crate::diagnostic_list::Diagnostics;
 use crate::schema::{JOB_CONDITION, STEP_CONDITION};
-use crate::template::{Content, Foreign, Template};
+use crate::template::{Content, ExtensionYaml, Template};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Job {
@@ -65,7 +65,7 @@ pub struct Steps {
     pub continue_on_error: Option<Located<Dynamic<bool>>>,
     pub steps: Vec<Step>,
     /// The key `x-troupe`.
-    pub extension: Option<Foreign>,
+    pub extension: Option<ExtensionYaml>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -86,51 +86,51 @@ pub enum Secrets {
     Given(Template),
 }
 
-pub(super) fn job(entry: &Entry<'_>, ids: &mut Ids, c: &mut Complaints) -> Job {
+pub(super) fn job(entry: &Entry<'_>, ids: &mut IdRegistry, diags: &mut Diagnostics) -> Job {
     let template = entry.value;
-    if let Err(why) = ids.take(entry.key) {
-        c.invalid(entry.at, why);
+    if let Err(why) = ids.register(entry.key) {
+        diags.invalid(entry.at, why);
     }
-    let of = |key: &str| get(template, key);
-    let condition = match of("if") {
-        Some(node) => condition(node, &JOB_CONDITION, c),
-        None => without(&JOB_CONDITION),
+    let field = |key: &str| get(template, key);
+    let condition = match field("if") {
+        Some(node) => condition(node, &JOB_CONDITION, diags),
+        None => default_condition(&JOB_CONDITION),
     };
-    let work = match of("uses").and_then(plain) {
-        Some(workflow) if of("runs-on").is_none() => {
-            Work::Call(Call { workflow, with: of("with").cloned(), secrets: secrets(of("secrets")) })
+    let work = match field("uses").and_then(literal_text) {
+        Some(workflow) if field("runs-on").is_none() => {
+            Work::Call(Call { workflow, with: field("with").cloned(), secrets: secrets(field("secrets")) })
         }
-        _ => Work::Steps(Box::new(with_steps(template, c))),
+        _ => Work::Steps(Box::new(parse_steps_job(template, diags))),
     };
     Job {
         id: entry.name(),
         at: template.at,
-        name: of("name").and_then(text).filter(|name| name.value != Dynamic::Is(String::new())),
-        needs: of("needs").map(plain_list).unwrap_or_default(),
+        name: field("name").and_then(text).filter(|name| name.value != Dynamic::Literal(String::new())),
+        needs: field("needs").map(literal_list).unwrap_or_default(),
         condition,
-        strategy: of("strategy").map(|node| strategy(node, c)),
-        concurrency: of("concurrency").and_then(|node| concurrency(node, c)),
-        permissions: of("permissions").and_then(permissions),
-        cache_mode: of("cache-mode").and_then(cache_mode),
+        strategy: field("strategy").map(|node| strategy(node, diags)),
+        concurrency: field("concurrency").and_then(|node| concurrency(node, diags)),
+        permissions: field("permissions").and_then(permissions),
+        cache_mode: field("cache-mode").and_then(cache_mode),
         work,
         keys: keys(template),
     }
 }
 
-fn with_steps(template: &Template, c: &mut Complaints) -> Steps {
-    let of = |key: &str| get(template, key);
+fn parse_steps_job(template: &Template, diags: &mut Diagnostics) -> Steps {
+    let field = |key: &str| get(template, key);
     Steps {
-        runs_on: of("runs-on").map(|node| runs_on(node, c)),
-        container: of("container").map(|node| container(node, c)),
-        services: of("services").map(|node| services(node, c)).unwrap_or_default(),
-        env: of("env").cloned(),
-        defaults: defaults(of("defaults")),
-        environment: of("environment").and_then(deployment),
-        outputs: of("outputs").cloned(),
-        timeout_minutes: of("timeout-minutes").and_then(number),
-        continue_on_error: of("continue-on-error").and_then(boolean),
-        steps: of("steps").map(|node| steps(node, &STEP_CONDITION, c)).unwrap_or_default(),
-        extension: of("x-troupe").and_then(|node| match &node.content {
+        runs_on: field("runs-on").map(|node| runs_on(node, diags)),
+        container: field("container").map(|node| container(node, diags)),
+        services: field("services").map(|node| services(node, diags)).unwrap_or_default(),
+        env: field("env").cloned(),
+        defaults: defaults(field("defaults")),
+        environment: field("environment").and_then(deployment),
+        outputs: field("outputs").cloned(),
+        timeout_minutes: field("timeout-minutes").and_then(number),
+        continue_on_error: field("continue-on-error").and_then(boolean),
+        steps: field("steps").map(|node| steps(node, &STEP_CONDITION, diags)).unwrap_or_default(),
+        extension: field("x-troupe").and_then(|node| match &node.content {
             Content::Foreign(foreign) => Some(foreign.clone()),
             _ => None,
         }),

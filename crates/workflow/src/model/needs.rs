@@ -4,33 +4,33 @@
 use std::collections::HashMap;
 
 use super::job::Job;
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut};
+use crate::diagnostic::{At, excerpt};
+use crate::diagnostic_list::Diagnostics;
 
 /// Job names shown in a message. Limits the cost of many wrong names in a workflow with many jobs.
 const MAX_SHOWN: usize = 10;
 
-pub(super) fn check(jobs: &[Job], at: At, c: &mut Complaints) {
+pub(super) fn check(jobs: &[Job], at: At, diags: &mut Diagnostics) {
     let places: HashMap<&str, usize> =
         jobs.iter().enumerate().map(|(at, job)| (job.id.value.as_str(), at)).collect();
     if jobs.iter().all(|job| !job.needs.is_empty()) {
-        let first = jobs.first().map(|job| cut(&job.id.value));
+        let first = jobs.first().map(|job| excerpt(&job.id.value));
         let here =
             first.map(|job| format!(" Here the needs of job {job:?} lead to a cycle or to an unknown job"));
         let message = "The workflow must contain at least one job with no dependencies.";
-        c.invalid(at, format!("{message}{}", here.unwrap_or_default()));
+        diags.invalid(at, format!("{message}{}", here.unwrap_or_default()));
         return;
     }
     let done = reachable(jobs, &places);
-    unknown(jobs, &places, c);
+    report_unknown_needs(jobs, &places, diags);
     for (job, _) in jobs.iter().zip(&done).filter(|(_, done)| !**done) {
         for need in &job.needs {
             let Some(place) = places.get(need.value.as_str()) else { continue };
             if done[*place] {
                 continue;
             }
-            let (name, need_name) = (cut(&job.id.value), cut(&need.value));
-            c.invalid(
+            let (name, need_name) = (excerpt(&job.id.value), excerpt(&need.value));
+            diags.invalid(
                 need.at,
                 format!(
                     "Job '{name}' depends on job '{need_name}' which creates a cycle in the dependency graph."
@@ -63,17 +63,17 @@ fn reachable(jobs: &[Job], places: &HashMap<&str, usize>) -> Vec<bool> {
     done
 }
 
-fn unknown(jobs: &[Job], places: &HashMap<&str, usize>, c: &mut Complaints) {
+fn report_unknown_needs(jobs: &[Job], places: &HashMap<&str, usize>, diags: &mut Diagnostics) {
     for job in jobs {
         for need in job.needs.iter().filter(|need| !places.contains_key(need.value.as_str())) {
-            c.invalid(need.at, unknown_need(job, &need.value, jobs));
+            diags.invalid(need.at, unknown_need(job, &need.value, jobs));
         }
     }
 }
 
 /// The error message for an unknown job in `needs`.
 pub(crate) fn unknown_need(job: &Job, need: &str, jobs: &[Job]) -> String {
-    let known: Vec<_> = jobs.iter().take(MAX_SHOWN).map(|job| cut(&job.id.value)).collect();
-    let (name, need, known) = (cut(&job.id.value), cut(need), known.join(", "));
+    let known: Vec<_> = jobs.iter().take(MAX_SHOWN).map(|job| excerpt(&job.id.value)).collect();
+    let (name, need, known) = (excerpt(&job.id.value), excerpt(need), known.join(", "));
     format!("Job '{name}' depends on unknown job '{need}'. Jobs of this workflow: {known}")
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::fields::{entries, plain};
+use super::fields::{entries, literal_text};
 use crate::template::Template;
 
 /// What a run's token may do.
@@ -25,14 +25,14 @@ pub enum Level {
 impl Permissions {
     /// The level for one permission, such as `contents`.
     #[must_use]
-    pub fn level(&self, of: &str) -> Level {
+    pub fn level(&self, permission: &str) -> Level {
         match self {
             // An identity token cannot be read. `models` and a few others can only be read, so for them this
             // is everything.
-            Self::ReadAll if of == "id-token" => Level::None,
+            Self::ReadAll if permission == "id-token" => Level::None,
             Self::ReadAll => Level::Read,
             Self::WriteAll => Level::Write,
-            Self::Each(levels) => levels.get(of).copied().unwrap_or(Level::None),
+            Self::Each(levels) => levels.get(permission).copied().unwrap_or(Level::None),
         }
     }
 }
@@ -76,7 +76,7 @@ impl Permissions {
     }
 
     /// The permissions requested beyond the allowed ones: name, requested level and allowed level.
-    pub(super) fn beyond<'a>(&'a self, allowed: &Self) -> Vec<(&'a str, Level, Level)> {
+    pub(super) fn exceeding<'a>(&'a self, allowed: &Self) -> Vec<(&'a str, Level, Level)> {
         let named = match self {
             Self::Each(levels) => levels.keys().map(String::as_str).collect(),
             _ => Vec::new(),
@@ -114,7 +114,7 @@ pub(super) fn permissions(template: &Template) -> Option<Permissions> {
         _ => None,
     };
     let levels = entries(template).filter_map(|entry| {
-        let value = plain(entry.value)?;
+        let value = literal_text(entry.value)?;
         Some((entry.key.to_owned(), level(&value.value)?))
     });
     Some(Permissions::Each(levels.collect()))

@@ -1,8 +1,8 @@
 //! Reads `runs-on`. Rules: actions/languageservices `workflow-parser/src/model/converter/job/runs-on.ts`.
 
 use super::fields::{Dynamic, Located, get, text, text_list};
-use crate::complaints::Complaints;
-use crate::diagnostic::cut;
+use crate::diagnostic::excerpt;
+use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -13,22 +13,22 @@ pub struct RunsOn {
     pub group: Option<Located<Dynamic<String>>>,
 }
 
-pub(super) fn runs_on(template: &Template, c: &mut Complaints) -> RunsOn {
+pub(super) fn runs_on(template: &Template, diags: &mut Diagnostics) -> RunsOn {
     if !matches!(template.content, Content::Map(_)) {
         return RunsOn { labels: text_list(template), group: None };
     }
     let group = get(template, "group").and_then(text);
-    if let Some(Located { at, value: Dynamic::Is(name) }) = &group
-        && let Some(why) = refused(name)
+    if let Some(Located { at, value: Dynamic::Literal(name) }) = &group
+        && let Some(why) = group_name_problem(name)
     {
-        c.invalid(*at, why);
+        diags.invalid(*at, why);
     }
     RunsOn { labels: get(template, "labels").map(text_list).unwrap_or_default(), group }
 }
 
 /// Why a group name is refused. Valid are a plain name, `organization/NAME` and `enterprise/NAME`.
-fn refused(name: &str) -> Option<String> {
-    let shown = cut(name);
+fn group_name_problem(name: &str) -> Option<String> {
+    let shown = excerpt(name);
     match name.split('/').collect::<Vec<_>>().as_slice() {
         [_] => None,
         ["org" | "organization" | "ent" | "enterprise", ""] => {

@@ -1,10 +1,12 @@
 //! Reads steps. Rules: actions/languageservices `workflow-parser/src/model/converter/steps.ts`.
 
-use super::condition::{Condition, condition, without};
-use super::fields::{Dynamic, Located, boolean, entries, get, keys, number, plain, plain_list, text};
-use super::identifier::Ids;
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut};
+use super::condition::{Condition, condition, default_condition};
+use super::fields::{
+    Dynamic, Located, boolean, entries, get, keys, literal_list, literal_text, number, text,
+};
+use super::identifier::IdRegistry;
+use crate::diagnostic::{At, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::expression::Scope;
 use crate::template::{Content, Template};
 
@@ -51,30 +53,30 @@ pub enum Action {
 }
 
 /// `scope` is what their conditions may use.
-pub(super) fn steps(template: &Template, scope: &Scope, c: &mut Complaints) -> Vec<Step> {
+pub(super) fn steps(template: &Template, scope: &Scope, diags: &mut Diagnostics) -> Vec<Step> {
     let Content::List(items) = &template.content else { return Vec::new() };
-    let mut ids = Ids::default();
-    let mut read: Vec<_> = items.iter().filter_map(|item| step(item, scope, &mut ids, c)).collect();
+    let mut ids = IdRegistry::default();
+    let mut read: Vec<_> = items.iter().filter_map(|item| step(item, scope, &mut ids, diags)).collect();
     // Generate missing ids last, when all ids from the file are known.
     for step in read.iter_mut().filter(|step| step.id.is_empty()) {
-        step.id = ids.make(&base_of_id(&step.action));
+        step.id = ids.generate(&generated_id_stem(&step.action));
     }
     read
 }
 
-fn step(template: &Template, scope: &Scope, ids: &mut Ids, c: &mut Complaints) -> Option<Step> {
-    let id = get(template, "id").and_then(plain);
+fn step(template: &Template, scope: &Scope, ids: &mut IdRegistry, diags: &mut Diagnostics) -> Option<Step> {
+    let id = get(template, "id").and_then(literal_text);
     if let Some(id) = &id
-        && let Err(why) = ids.take(&id.value)
+        && let Err(why) = ids.register(&id.value)
     {
-        c.invalid(id.at, format!("{why}: a step's id is {:?}", cut(&id.value)));
+        diags.invalid(id.at, format!("{why}: a step's id is {:?}", excerpt(&id.value)));
     }
     let condition = match get(template, "if") {
-        Some(node) => condition(node, scope, c),
-        None => without(scope),
+        Some(node) => condition(node, scope, diags),
+        None => default_condition(scope),
     };
-    let Some(action) = action(template, scope, c) else {
-        c.invalid(template.at, "Expected one of uses or run to be defined");
+    let Some(action) = action(template, scope, diags) else {
+        diags.invalid(template.at, "Expected one of uses or run to be defined");
         return None;
     };
     Some(Step {
@@ -91,7 +93,7 @@ fn step(template: &Template, scope: &Scope, ids: &mut Ids, c: &mut Complaints) -
     })
 }
 
-fn action(template: &Template, scope: &Scope, c: &mut Complaints) -> Option<Action> {
+fn action(template: &Template, scope: &Scope, diags: &mut Diagnostics) -> Option<Action> {
     for entry in entries(template) {
         let action = match entry.key {
             "run" => Action::Run {
@@ -100,17 +102,17 @@ fn action(template: &Template, scope: &Scope, c: &mut Complaints) -> Option<Acti
                 working_directory: get(template, "working-directory").and_then(text),
             },
             "uses" => {
-                let action = plain(entry.value)?;
+                let action = literal_text(entry.value)?;
                 if !is_action(&action.value) {
                     let message = "Expected format {org}/{repo}[/path]@ref. Actual";
-                    c.invalid(action.at, format!("{message} '{}'", cut(&action.value)));
+                    diags.invalid(action.at, format!("{message} '{}'", excerpt(&action.value)));
                 }
                 Action::Uses { action, with: get(template, "with").cloned() }
             }
-            "wait" => Action::Wait(plain_list(entry.value)),
+            "wait" => Action::Wait(literal_list(entry.value)),
             "wait-all" => Action::WaitAll,
-            "cancel" => Action::Cancel(plain(entry.value)?),
-            "parallel" => Action::Parallel(steps(entry.value, scope, c)),
+            "cancel" => Action::Cancel(literal_text(entry.value)?),
+            "parallel" => Action::Parallel(steps(entry.value, scope, diags)),
             _ => continue,
         };
         return Some(action);
@@ -139,7 +141,7 @@ fn repository(path: &str) -> Option<(&str, &str)> {
     Some((parts.next()?, parts.next()?))
 }
 
-fn base_of_id(action: &Action) -> String {
+fn generated_id_stem(action: &Action) -> String {
     let base = match action {
         Action::Run { .. } => "run".to_owned(),
         Action::Uses { action, .. } => {

@@ -1,8 +1,8 @@
 //! Reads `strategy`.
 
 use super::fields::{Dynamic, Located, boolean, get, number};
-use crate::complaints::Complaints;
-use crate::diagnostic::cut;
+use crate::diagnostic::excerpt;
+use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -17,7 +17,7 @@ pub struct Strategy {
     pub whole: Option<Template>,
 }
 
-pub(super) fn strategy(template: &Template, c: &mut Complaints) -> Strategy {
+pub(super) fn strategy(template: &Template, diags: &mut Diagnostics) -> Strategy {
     let matrix = get(template, "matrix");
     if let Some(Template { content: Content::Map(vectors), .. }) = matrix {
         for (key, value) in vectors {
@@ -25,7 +25,10 @@ pub(super) fn strategy(template: &Template, c: &mut Complaints) -> Strategy {
             if let (Some(name), Content::List(items)) = (name, &value.content)
                 && items.is_empty()
             {
-                c.invalid(value.at, format!("Matrix vector '{}' does not contain any values", cut(&name)));
+                diags.invalid(
+                    value.at,
+                    format!("Matrix vector '{}' does not contain any values", excerpt(&name)),
+                );
             }
         }
     }

@@ -3,10 +3,10 @@
 use chrono_tz::Tz;
 
 use super::cron::cron;
-use super::fields::{Located, entries, get, keys, plain, plain_list};
+use super::fields::{Located, entries, get, keys, literal_list, literal_text};
 use super::inputs::{Input, Secret, inputs, secrets};
-use crate::complaints::Complaints;
-use crate::diagnostic::{cut, nearest};
+use crate::diagnostic::{closest_match, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 /// An event that starts a workflow, with its filters.
@@ -50,18 +50,18 @@ pub struct Schedule {
     pub timezone: Option<Located<String>>,
 }
 
-pub(super) fn triggers(template: &Template, c: &mut Complaints) -> Vec<Trigger> {
+pub(super) fn triggers(template: &Template, diags: &mut Diagnostics) -> Vec<Trigger> {
     match &template.content {
-        Content::Map(_) => entries(template).map(|entry| trigger(entry.name(), entry.value, c)).collect(),
+        Content::Map(_) => entries(template).map(|entry| trigger(entry.name(), entry.value, diags)).collect(),
         _ => {
             let nothing = Template { at: template.at, content: Content::Null };
-            plain_list(template).into_iter().map(|event| trigger(event, &nothing, c)).collect()
+            literal_list(template).into_iter().map(|event| trigger(event, &nothing, diags)).collect()
         }
     }
 }
 
-fn trigger(event: Located<String>, template: &Template, c: &mut Complaints) -> Trigger {
-    let list = |key: &str| get(template, key).map(plain_list);
+fn trigger(event: Located<String>, template: &Template, diags: &mut Diagnostics) -> Trigger {
+    let list = |key: &str| get(template, key).map(literal_list);
     let patterns = |key: &str| Patterns { only: list(key), ignored: list(&format!("{key}-ignore")) };
     Trigger {
         types: list("types").unwrap_or_default(),
@@ -69,8 +69,8 @@ fn trigger(event: Located<String>, template: &Template, c: &mut Complaints) -> T
         tags: patterns("tags"),
         paths: patterns("paths"),
         workflows: list("workflows").unwrap_or_default(),
-        schedules: if event.value == "schedule" { schedules(template, c) } else { Vec::new() },
-        inputs: get(template, "inputs").map(|node| inputs(node, c)).unwrap_or_default(),
+        schedules: if event.value == "schedule" { schedules(template, diags) } else { Vec::new() },
+        inputs: get(template, "inputs").map(|node| inputs(node, diags)).unwrap_or_default(),
         secrets: get(template, "secrets").map(secrets).unwrap_or_default(),
         outputs: get(template, "outputs").cloned(),
         keys: keys(template),
@@ -78,23 +78,23 @@ fn trigger(event: Located<String>, template: &Template, c: &mut Complaints) -> T
     }
 }
 
-fn schedules(template: &Template, c: &mut Complaints) -> Vec<Schedule> {
+fn schedules(template: &Template, diags: &mut Diagnostics) -> Vec<Schedule> {
     let Content::List(items) = &template.content else { return Vec::new() };
     let mut read = Vec::new();
     for item in items {
-        let Some(times) = get(item, "cron").and_then(plain) else { continue };
+        let Some(times) = get(item, "cron").and_then(literal_text) else { continue };
         if cron(&times.value).is_none() {
             let message =
                 "Invalid cron expression. Expected format: '* * * * *' (minute hour day month weekday)";
-            c.invalid(times.at, message);
+            diags.invalid(times.at, message);
         }
-        let timezone = get(item, "timezone").and_then(plain);
+        let timezone = get(item, "timezone").and_then(literal_text);
         if let Some(zone) = timezone.as_ref().filter(|zone| zone.value.parse::<Tz>().is_err()) {
             let names = chrono_tz::TZ_VARIANTS.iter().map(|zone| zone.name());
-            let near = nearest(names, &zone.value).map(|near| format!(" Did you mean {near:?}?"));
-            let (shown, near) = (cut(&zone.value), near.unwrap_or_default());
+            let near = closest_match(names, &zone.value).map(|near| format!(" Did you mean {near:?}?"));
+            let (shown, near) = (excerpt(&zone.value), near.unwrap_or_default());
             let expected = "expected an IANA name such as Europe/Berlin";
-            c.invalid(zone.at, format!("unknown timezone {shown:?}, {expected}.{near}"));
+            diags.invalid(zone.at, format!("unknown timezone {shown:?}, {expected}.{near}"));
         }
         read.push(Schedule { cron: times, timezone });
     }

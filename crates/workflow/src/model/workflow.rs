@@ -3,14 +3,14 @@
 use domain::CacheMode;
 
 use super::concurrency::{Concurrency, concurrency};
-use super::fields::{Dynamic, Located, entries, get, keys, plain, text};
-use super::identifier::Ids;
+use super::fields::{Dynamic, Located, entries, get, keys, literal_text, text};
+use super::identifier::IdRegistry;
 use super::job::{Job, job};
 use super::needs;
 use super::permissions::{Permissions, permissions};
 use super::trigger::{Trigger, triggers};
-use crate::complaints::Complaints;
 use crate::diagnostic::At;
+use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -42,34 +42,34 @@ pub struct Defaults {
     pub working_directory: Option<Located<Dynamic<String>>>,
 }
 
-pub(crate) fn workflow(template: &Template, c: &mut Complaints) -> Workflow {
-    let of = |key: &str| get(template, key);
+pub(crate) fn workflow(template: &Template, diags: &mut Diagnostics) -> Workflow {
+    let field = |key: &str| get(template, key);
     let mut jobs = Vec::new();
-    if let Some(node) = of("jobs") {
-        let mut ids = Ids::default();
-        jobs.extend(entries(node).map(|entry| job(&entry, &mut ids, c)));
+    if let Some(node) = field("jobs") {
+        let mut ids = IdRegistry::default();
+        jobs.extend(entries(node).map(|entry| job(&entry, &mut ids, diags)));
         if matches!(node.content, Content::Map(_)) {
-            needs::check(&jobs, node.at, c);
+            needs::check(&jobs, node.at, diags);
         }
     }
     Workflow {
         at: template.at,
-        name: of("name").and_then(plain),
-        run_name: of("run-name").and_then(text),
-        on: of("on").map(|node| triggers(node, c)).unwrap_or_default(),
-        env: of("env").cloned(),
-        defaults: defaults(of("defaults")),
-        permissions: of("permissions").and_then(permissions),
-        cache_mode: of("cache-mode").and_then(cache_mode),
-        concurrency: of("concurrency").and_then(|node| concurrency(node, c)),
-        jobs_at: of("jobs").map_or(template.at, |node| node.at),
+        name: field("name").and_then(literal_text),
+        run_name: field("run-name").and_then(text),
+        on: field("on").map(|node| triggers(node, diags)).unwrap_or_default(),
+        env: field("env").cloned(),
+        defaults: defaults(field("defaults")),
+        permissions: field("permissions").and_then(permissions),
+        cache_mode: field("cache-mode").and_then(cache_mode),
+        concurrency: field("concurrency").and_then(|node| concurrency(node, diags)),
+        jobs_at: field("jobs").map_or(template.at, |node| node.at),
         jobs,
         keys: keys(template),
     }
 }
 
 pub(super) fn cache_mode(template: &Template) -> Option<Located<CacheMode>> {
-    let Located { at, value } = plain(template)?;
+    let Located { at, value } = literal_text(template)?;
     Some(Located { at, value: CacheMode::named(&value)? })
 }
 

@@ -2,17 +2,17 @@
 //! `action_yaml.json`, which GitHub itself uses: it allows other keys at the top level and in an input.
 
 use super::scopes::{ACTION_CONDITION, ACTION_CONTAINER, ACTION_INPUT, ACTION_OUTPUT, ACTION_STEP};
-use super::{ANY, Accepted, Definition, Mapping, NON_EMPTY, Property, TEXT, may, must};
+use super::{ANY, Definition, Mapping, NON_EMPTY, Property, TEXT, ValueType, optional, required};
 
 macro_rules! action {
     ($outputs:expr, $runs:expr) => {
-        Definition::of(&[Accepted::Map(&Mapping {
+        Definition::new(&[ValueType::Map(&Mapping {
             properties: &[
-                may("name", &TEXT),
-                may("description", &TEXT),
-                may("inputs", &INPUTS),
-                may("outputs", $outputs),
-                must("runs", &Definition::of(&[Accepted::Map($runs)])),
+                optional("name", &TEXT),
+                optional("description", &TEXT),
+                optional("inputs", &INPUTS),
+                optional("outputs", $outputs),
+                required("runs", &Definition::new(&[ValueType::Map($runs)])),
             ],
             others: Some((&NON_EMPTY, &ANY)),
         })])
@@ -24,78 +24,82 @@ pub(crate) static CONTAINER_ACTION: Definition = action!(&ANY, &CONTAINER);
 pub(crate) static NODE_ACTION: Definition = action!(&ANY, &NODE);
 
 static INPUTS: Definition =
-    Definition::of(&[Accepted::Null, Accepted::Map(&Mapping::loose(&NON_EMPTY, &INPUT))]);
+    Definition::new(&[ValueType::Null, ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &INPUT))]);
 static OUTPUTS: Definition =
-    Definition::of(&[Accepted::Null, Accepted::Map(&Mapping::loose(&NON_EMPTY, &OUTPUT))]);
+    Definition::new(&[ValueType::Null, ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &OUTPUT))]);
 
-static INPUT: Definition = Definition::of(&[
-    Accepted::Null,
-    Accepted::Map(&Mapping {
-        properties: &[may("default", &Definition::within(ACTION_INPUT, &[Accepted::Text]))],
+static INPUT: Definition = Definition::new(&[
+    ValueType::Null,
+    ValueType::Map(&Mapping {
+        properties: &[optional("default", &Definition::with_scope(ACTION_INPUT, &[ValueType::Text]))],
         others: Some((&NON_EMPTY, &ANY)),
     }),
 ]);
 
-static OUTPUT: Definition = Definition::of(&[Accepted::Map(&Mapping::of(&[
-    may("description", &TEXT),
-    may("value", &Definition::within(ACTION_OUTPUT, &[Accepted::Text])),
+static OUTPUT: Definition = Definition::new(&[ValueType::Map(&Mapping::new(&[
+    optional("description", &TEXT),
+    optional("value", &Definition::with_scope(ACTION_OUTPUT, &[ValueType::Text])),
 ]))]);
 
-static COMPOSITE: Mapping = Mapping::of(&[must("using", &NON_EMPTY), must("steps", &STEPS)]);
+static COMPOSITE: Mapping = Mapping::new(&[required("using", &NON_EMPTY), required("steps", &STEPS)]);
 
 static CONTAINER: Mapping = Mapping {
     properties: &[
-        must("using", &NON_EMPTY),
-        must("image", &NON_EMPTY),
-        may("entrypoint", &NON_EMPTY),
-        may("args", &Definition::of(&[Accepted::List(&IN_CONTAINER)])),
-        may(
+        required("using", &NON_EMPTY),
+        required("image", &NON_EMPTY),
+        optional("entrypoint", &NON_EMPTY),
+        optional("args", &Definition::new(&[ValueType::List(&IN_CONTAINER)])),
+        optional(
             "env",
-            &Definition::within(ACTION_CONTAINER, &[Accepted::Map(&Mapping::loose(&NON_EMPTY, &TEXT))]),
+            &Definition::with_scope(
+                ACTION_CONTAINER,
+                &[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &TEXT))],
+            ),
         ),
-        may("pre-entrypoint", &NON_EMPTY),
-        may("pre-if", &NON_EMPTY),
-        may("post-entrypoint", &NON_EMPTY),
-        may("post-if", &NON_EMPTY),
+        optional("pre-entrypoint", &NON_EMPTY),
+        optional("pre-if", &NON_EMPTY),
+        optional("post-entrypoint", &NON_EMPTY),
+        optional("post-if", &NON_EMPTY),
     ],
     others: Some((&NON_EMPTY, &ANY)),
 };
-static IN_CONTAINER: Definition = Definition::within(ACTION_CONTAINER, &[Accepted::Text]);
+static IN_CONTAINER: Definition = Definition::with_scope(ACTION_CONTAINER, &[ValueType::Text]);
 
 static NODE: Mapping = Mapping {
     properties: &[
-        must("using", &NON_EMPTY),
-        must("main", &NON_EMPTY),
-        may("pre", &NON_EMPTY),
-        may("pre-if", &NON_EMPTY),
-        may("post", &NON_EMPTY),
-        may("post-if", &NON_EMPTY),
+        required("using", &NON_EMPTY),
+        required("main", &NON_EMPTY),
+        optional("pre", &NON_EMPTY),
+        optional("pre-if", &NON_EMPTY),
+        optional("post", &NON_EMPTY),
+        optional("post-if", &NON_EMPTY),
     ],
     others: Some((&NON_EMPTY, &ANY)),
 };
 
 static STEPS: Definition =
-    Definition::of(&[Accepted::List(&Definition::of(&[Accepted::Map(&RUN), Accepted::Map(&USES)]))]);
-static IN_STEP: Definition = Definition::within(ACTION_STEP, &[Accepted::Text]);
+    Definition::new(&[ValueType::List(&Definition::new(&[ValueType::Map(&RUN), ValueType::Map(&USES)]))]);
+static IN_STEP: Definition = Definition::with_scope(ACTION_STEP, &[ValueType::Text]);
 static TEXTS: Definition =
-    Definition::within(ACTION_STEP, &[Accepted::Map(&Mapping::loose(&NON_EMPTY, &TEXT))]);
+    Definition::with_scope(ACTION_STEP, &[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &TEXT))]);
 
-const NAME: Property = may("name", &IN_STEP);
-const ID: Property = may("id", &NON_EMPTY);
-const IF: Property = may("if", &Definition::within(ACTION_CONDITION, &[Accepted::Text]));
-const CONTINUE: Property = may("continue-on-error", &Definition::within(ACTION_STEP, &[Accepted::Boolean]));
-const ENV: Property = may("env", &TEXTS);
+const NAME: Property = optional("name", &IN_STEP);
+const ID: Property = optional("id", &NON_EMPTY);
+const IF: Property = optional("if", &Definition::with_scope(ACTION_CONDITION, &[ValueType::Text]));
+const CONTINUE: Property =
+    optional("continue-on-error", &Definition::with_scope(ACTION_STEP, &[ValueType::Boolean]));
+const ENV: Property = optional("env", &TEXTS);
 
-static RUN: Mapping = Mapping::of(&[
+static RUN: Mapping = Mapping::new(&[
     NAME,
     ID,
     IF,
-    must("run", &IN_STEP),
+    required("run", &IN_STEP),
     ENV,
     CONTINUE,
-    may("working-directory", &IN_STEP),
-    may("shell", &IN_STEP),
+    optional("working-directory", &IN_STEP),
+    optional("shell", &IN_STEP),
 ]);
 
 static USES: Mapping =
-    Mapping::of(&[NAME, ID, IF, must("uses", &NON_EMPTY), CONTINUE, may("with", &TEXTS), ENV]);
+    Mapping::new(&[NAME, ID, IF, required("uses", &NON_EMPTY), CONTINUE, optional("with", &TEXTS), ENV]);

@@ -1,43 +1,43 @@
 //! The schema of `container` and `services`.
 
 use super::scopes::{CREDENTIALS, JOB, RUNNER};
-use super::{Accepted, Definition, Mapping, NON_EMPTY, NON_EMPTY_LIST, Property, TEXT, may};
+use super::{Definition, Mapping, NON_EMPTY, NON_EMPTY_LIST, Property, TEXT, ValueType, optional};
 
 pub(crate) static CONTAINER: Definition =
-    Definition::within(JOB, &[Accepted::Text, Accepted::Map(&Mapping::of(&KEYS))]);
+    Definition::with_scope(JOB, &[ValueType::Text, ValueType::Map(&Mapping::new(&KEYS))]);
 
 pub(crate) static SERVICES: Definition =
-    Definition::within(JOB, &[Accepted::Map(&Mapping::loose(&NON_EMPTY, &SERVICE))]);
+    Definition::with_scope(JOB, &[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &SERVICE))]);
 
-static SERVICE: Definition = Definition::of(&[
-    Accepted::NonEmpty,
-    Accepted::Map(&Mapping::of(&[
-        may("image", &NON_EMPTY),
-        may("options", &TEXT),
-        may("env", &ENV),
-        may("ports", &NON_EMPTY_LIST),
-        may("volumes", &NON_EMPTY_LIST),
-        may("credentials", &LOGIN),
-        may("entrypoint", &TEXT),
-        may("command", &TEXT),
+static SERVICE: Definition = Definition::new(&[
+    ValueType::NonEmpty,
+    ValueType::Map(&Mapping::new(&[
+        optional("image", &NON_EMPTY),
+        optional("options", &TEXT),
+        optional("env", &ENV),
+        optional("ports", &NON_EMPTY_LIST),
+        optional("volumes", &NON_EMPTY_LIST),
+        optional("credentials", &LOGIN),
+        optional("entrypoint", &TEXT),
+        optional("command", &TEXT),
     ])),
 ]);
 
 static KEYS: [Property; 6] = [
-    may("image", &NON_EMPTY),
-    may("options", &TEXT),
-    may("env", &ENV),
-    may("ports", &NON_EMPTY_LIST),
-    may("volumes", &NON_EMPTY_LIST),
-    may("credentials", &LOGIN),
+    optional("image", &NON_EMPTY),
+    optional("options", &TEXT),
+    optional("env", &ENV),
+    optional("ports", &NON_EMPTY_LIST),
+    optional("volumes", &NON_EMPTY_LIST),
+    optional("credentials", &LOGIN),
 ];
 
-static ENV: Definition = Definition::of(&[Accepted::Map(&Mapping::loose(
+static ENV: Definition = Definition::new(&[ValueType::Map(&Mapping::with_any_keys(
     &NON_EMPTY,
-    &Definition::within(RUNNER, &[Accepted::Text]),
+    &Definition::with_scope(RUNNER, &[ValueType::Text]),
 ))]);
 
-static LOGIN: Definition = Definition::within(
+static LOGIN: Definition = Definition::with_scope(
     CREDENTIALS,
-    &[Accepted::Map(&Mapping::of(&[may("username", &NON_EMPTY), may("password", &NON_EMPTY)]))],
+    &[ValueType::Map(&Mapping::new(&[optional("username", &NON_EMPTY), optional("password", &NON_EMPTY)]))],
 );

@@ -2,13 +2,16 @@
 
 use super::scopes::{RUN_NAME, WORKFLOW_OUTPUT};
 use super::{
-    Accepted, BOOLEAN, Definition, Mapping, NON_EMPTY, NON_EMPTY_LIST, NON_EMPTY_ONE_OR_MORE, Property, TEXT,
-    TEXT_LIST, may, must,
+    BOOLEAN, Definition, Mapping, NON_EMPTY, NON_EMPTY_LIST, NON_EMPTY_ONE_OR_MORE, Property, TEXT,
+    TEXT_LIST, ValueType, optional, required,
 };
 
-pub(crate) static ON: Definition =
-    Definition::of(&[Accepted::Words(&NAMES), Accepted::List(&NAME), Accepted::Map(&Mapping::of(&EVENTS))]);
-static NAME: Definition = Definition::of(&[Accepted::Words(&NAMES)]);
+pub(crate) static ON: Definition = Definition::new(&[
+    ValueType::Words(&NAMES),
+    ValueType::List(&NAME),
+    ValueType::Map(&Mapping::new(&EVENTS)),
+]);
+static NAME: Definition = Definition::new(&[ValueType::Words(&NAMES)]);
 
 static NAMES: [&str; EVENTS.len()] = {
     let mut names = [""; EVENTS.len()];
@@ -20,8 +23,8 @@ static NAMES: [&str; EVENTS.len()] = {
     names
 };
 
-/// People also write these for events that do not have them.
-const FILTERS: Accepted = Accepted::Ignoring(&[
+/// Filters that GitHub ignores on events that do not support them.
+const FILTERS: ValueType = ValueType::Ignoring(&[
     "types",
     "branches",
     "branches-ignore",
@@ -32,13 +35,13 @@ const FILTERS: Accepted = Accepted::Ignoring(&[
 ]);
 
 /// An event without options.
-static NOTHING: Definition = Definition::of(&[Accepted::Null, FILTERS]);
+static NO_OPTIONS: Definition = Definition::new(&[ValueType::Null, FILTERS]);
 
 /// An event with these optional keys.
 macro_rules! event {
     ($($key:expr),* $(,)?) => {{
-        static KEYS: Mapping = Mapping::of(&[$($key),*]);
-        static EVENT: Definition = Definition::of(&[Accepted::Null, Accepted::Map(&KEYS), FILTERS]);
+        static KEYS: Mapping = Mapping::new(&[$($key),*]);
+        static EVENT: Definition = Definition::new(&[ValueType::Null, ValueType::Map(&KEYS), FILTERS]);
         &EVENT
     }};
 }
@@ -46,55 +49,61 @@ macro_rules! event {
 /// `types`: one of these words, or a list of them.
 macro_rules! types {
     ($($word:literal)*) => {{
-        static WORD: Definition = Definition::of(&[Accepted::Words(&[$($word),*])]);
-        static TYPES: Definition = Definition::of(&[Accepted::Words(&[$($word),*]), Accepted::List(&WORD)]);
-        may("types", &TYPES)
+        static WORD: Definition = Definition::new(&[ValueType::Words(&[$($word),*])]);
+        static TYPES: Definition = Definition::new(&[ValueType::Words(&[$($word),*]), ValueType::List(&WORD)]);
+        optional("types", &TYPES)
     }};
 }
 
 /// One pattern, or a list of them.
 const fn filter(name: &'static str) -> Property {
-    may(name, &NON_EMPTY_ONE_OR_MORE)
+    optional(name, &NON_EMPTY_ONE_OR_MORE)
 }
 
 const EVENTS: [Property; 37] = [
-    may("branch_protection_rule", event!(types!("created" "edited" "deleted"))),
-    may("check_run", event!(types!("completed" "created" "rerequested" "requested_action"))),
-    may("check_suite", event!(types!("completed"))),
-    may("create", &NOTHING),
-    may("delete", &NOTHING),
-    may("deployment", &NOTHING),
-    may("deployment_status", &NOTHING),
-    may(
+    optional("branch_protection_rule", event!(types!("created" "edited" "deleted"))),
+    optional("check_run", event!(types!("completed" "created" "rerequested" "requested_action"))),
+    optional("check_suite", event!(types!("completed"))),
+    optional("create", &NO_OPTIONS),
+    optional("delete", &NO_OPTIONS),
+    optional("deployment", &NO_OPTIONS),
+    optional("deployment_status", &NO_OPTIONS),
+    optional(
         "discussion",
         event!(types!("created" "edited" "deleted" "transferred" "pinned" "unpinned" "labeled" "unlabeled"
         "locked" "unlocked" "category_changed" "answered" "unanswered")),
     ),
-    may("discussion_comment", event!(types!("created" "edited" "deleted"))),
-    may("fork", &NOTHING),
-    may("gollum", &NOTHING),
-    may("image_version", event!(types!("created" "ready" "deleted"), filter("names"), filter("versions"))),
-    may("issue_comment", event!(types!("created" "edited" "deleted"))),
-    may(
+    optional("discussion_comment", event!(types!("created" "edited" "deleted"))),
+    optional("fork", &NO_OPTIONS),
+    optional("gollum", &NO_OPTIONS),
+    optional(
+        "image_version",
+        event!(types!("created" "ready" "deleted"), filter("names"), filter("versions")),
+    ),
+    optional("issue_comment", event!(types!("created" "edited" "deleted"))),
+    optional(
         "issues",
         event!(types!("opened" "edited" "deleted" "transferred" "pinned" "unpinned" "closed" "reopened"
         "assigned" "unassigned" "labeled" "unlabeled" "locked" "unlocked" "milestoned" "demilestoned" "field_added"
         "field_removed" "typed" "untyped")),
     ),
-    may("label", event!(types!("created" "edited" "deleted"))),
-    may("merge_group", event!(types!("checks_requested"), filter("branches"), filter("branches-ignore"))),
-    may("milestone", event!(types!("created" "closed" "opened" "edited" "deleted"))),
-    may("page_build", &NOTHING),
-    may("project", event!(types!("created" "closed" "reopened" "edited" "deleted"))),
-    may("project_card", event!(types!("created" "moved" "converted" "edited" "deleted"))),
-    may("project_column", event!(types!("created" "updated" "moved" "deleted"))),
-    may("public", &NOTHING),
-    may("pull_request", &PULL_REQUEST),
-    may("pull_request_comment", event!(types!("created" "edited" "deleted"))),
-    may("pull_request_review", event!(types!("submitted" "edited" "dismissed"))),
-    may("pull_request_review_comment", event!(types!("created" "edited" "deleted"))),
-    may("pull_request_target", &PULL_REQUEST),
-    may(
+    optional("label", event!(types!("created" "edited" "deleted"))),
+    optional(
+        "merge_group",
+        event!(types!("checks_requested"), filter("branches"), filter("branches-ignore")),
+    ),
+    optional("milestone", event!(types!("created" "closed" "opened" "edited" "deleted"))),
+    optional("page_build", &NO_OPTIONS),
+    optional("project", event!(types!("created" "closed" "reopened" "edited" "deleted"))),
+    optional("project_card", event!(types!("created" "moved" "converted" "edited" "deleted"))),
+    optional("project_column", event!(types!("created" "updated" "moved" "deleted"))),
+    optional("public", &NO_OPTIONS),
+    optional("pull_request", &PULL_REQUEST),
+    optional("pull_request_comment", event!(types!("created" "edited" "deleted"))),
+    optional("pull_request_review", event!(types!("submitted" "edited" "dismissed"))),
+    optional("pull_request_review_comment", event!(types!("created" "edited" "deleted"))),
+    optional("pull_request_target", &PULL_REQUEST),
+    optional(
         "push",
         event!(
             filter("branches"),
@@ -105,18 +114,18 @@ const EVENTS: [Property; 37] = [
             filter("paths-ignore")
         ),
     ),
-    may("registry_package", event!(types!("published" "updated"))),
-    may(
+    optional("registry_package", event!(types!("published" "updated"))),
+    optional(
         "release",
         event!(types!("published" "unpublished" "created" "edited" "deleted" "prereleased" "released")),
     ),
-    may("repository_dispatch", event!(may("types", &NON_EMPTY_LIST))),
-    may("schedule", &SCHEDULE),
-    may("status", &NOTHING),
-    may("watch", event!(types!("started"))),
-    may("workflow_call", &WORKFLOW_CALL),
-    may("workflow_dispatch", &WORKFLOW_DISPATCH),
-    may(
+    optional("repository_dispatch", event!(optional("types", &NON_EMPTY_LIST))),
+    optional("schedule", &SCHEDULE),
+    optional("status", &NO_OPTIONS),
+    optional("watch", event!(types!("started"))),
+    optional("workflow_call", &WORKFLOW_CALL),
+    optional("workflow_dispatch", &WORKFLOW_DISPATCH),
+    optional(
         "workflow_run",
         event!(
             types!("requested" "completed" "in_progress"),
@@ -128,26 +137,26 @@ const EVENTS: [Property; 37] = [
 ];
 
 /// The activity types that a workflow file can name for an event. Empty if there are none, or if they are free.
-pub(crate) fn types_of(event: &str) -> &'static [&'static str] {
-    static MAPPING: Mapping = Mapping::of(&EVENTS);
+pub(crate) fn activity_types(event: &str) -> &'static [&'static str] {
+    static MAPPING: Mapping = Mapping::new(&EVENTS);
     let maps = |definition: &'static Definition| {
         definition.accepted.iter().find_map(|one| match one {
-            Accepted::Map(mapping) => mapping.property("types"),
+            ValueType::Map(mapping) => mapping.property("types"),
             _ => None,
         })
     };
     let types = MAPPING.property(event).and_then(|event| maps(event.definition));
-    let words = |one: &'static Accepted| match one {
-        Accepted::Words(words) => Some(*words),
+    let words = |one: &'static ValueType| match one {
+        ValueType::Words(words) => Some(*words),
         _ => None,
     };
     types.and_then(|types| types.definition.accepted.iter().find_map(words)).unwrap_or_default()
 }
 
-static PULL_REQUEST: Definition = Definition::of(&[
-    Accepted::Null,
+static PULL_REQUEST: Definition = Definition::new(&[
+    ValueType::Null,
     FILTERS,
-    Accepted::Map(&Mapping::of(&[
+    ValueType::Map(&Mapping::new(&[
         types!("assigned" "unassigned" "labeled" "unlabeled" "opened" "edited" "closed" "reopened" "synchronize"
             "converted_to_draft" "locked" "unlocked" "enqueued" "dequeued" "milestoned" "demilestoned"
             "ready_for_review" "review_requested" "review_request_removed" "auto_merge_enabled"
@@ -160,54 +169,63 @@ static PULL_REQUEST: Definition = Definition::of(&[
 ]);
 
 static SCHEDULE: Definition =
-    Definition::of(&[Accepted::List(&Definition::of(&[Accepted::Map(&Mapping::of(&[
-        must("cron", &NON_EMPTY),
-        may("timezone", &NON_EMPTY),
+    Definition::new(&[ValueType::List(&Definition::new(&[ValueType::Map(&Mapping::new(&[
+        required("cron", &NON_EMPTY),
+        optional("timezone", &NON_EMPTY),
     ]))]))]);
 
-static INPUT_DEFAULT: [Accepted; 3] = [Accepted::Text, Accepted::Boolean, Accepted::Number];
+static INPUT_DEFAULT: [ValueType; 3] = [ValueType::Text, ValueType::Boolean, ValueType::Number];
 
-static WORKFLOW_CALL: Definition = Definition::of(&[
-    Accepted::Null,
-    Accepted::Map(&Mapping::of(&[
-        may("inputs", &Definition::of(&[Accepted::Map(&Mapping::loose(&NON_EMPTY, &CALL_INPUT))])),
-        may("secrets", &Definition::of(&[Accepted::Map(&Mapping::loose(&NON_EMPTY, &CALL_SECRET))])),
-        may("outputs", &Definition::of(&[Accepted::Map(&Mapping::loose(&NON_EMPTY, &CALL_OUTPUT))])),
+static WORKFLOW_CALL: Definition = Definition::new(&[
+    ValueType::Null,
+    ValueType::Map(&Mapping::new(&[
+        optional(
+            "inputs",
+            &Definition::new(&[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &CALL_INPUT))]),
+        ),
+        optional(
+            "secrets",
+            &Definition::new(&[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &CALL_SECRET))]),
+        ),
+        optional(
+            "outputs",
+            &Definition::new(&[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &CALL_OUTPUT))]),
+        ),
     ])),
 ]);
 
-static CALL_INPUT: Definition = Definition::of(&[Accepted::Map(&Mapping::of(&[
-    may("description", &TEXT),
-    must("type", &Definition::of(&[Accepted::Words(&["string", "boolean", "number"])])),
-    may("required", &BOOLEAN),
-    may("default", &Definition::within(RUN_NAME, &INPUT_DEFAULT)),
+static CALL_INPUT: Definition = Definition::new(&[ValueType::Map(&Mapping::new(&[
+    optional("description", &TEXT),
+    required("type", &Definition::new(&[ValueType::Words(&["string", "boolean", "number"])])),
+    optional("required", &BOOLEAN),
+    optional("default", &Definition::with_scope(RUN_NAME, &INPUT_DEFAULT)),
 ]))]);
 
-static CALL_SECRET: Definition = Definition::of(&[
-    Accepted::Null,
-    Accepted::Map(&Mapping::of(&[may("description", &TEXT), may("required", &BOOLEAN)])),
+static CALL_SECRET: Definition = Definition::new(&[
+    ValueType::Null,
+    ValueType::Map(&Mapping::new(&[optional("description", &TEXT), optional("required", &BOOLEAN)])),
 ]);
 
-static CALL_OUTPUT: Definition = Definition::of(&[Accepted::Map(&Mapping::of(&[
-    may("description", &TEXT),
-    must("value", &Definition::within(WORKFLOW_OUTPUT, &[Accepted::Text])),
+static CALL_OUTPUT: Definition = Definition::new(&[ValueType::Map(&Mapping::new(&[
+    optional("description", &TEXT),
+    required("value", &Definition::with_scope(WORKFLOW_OUTPUT, &[ValueType::Text])),
 ]))]);
 
-static WORKFLOW_DISPATCH: Definition = Definition::of(&[
-    Accepted::Null,
-    Accepted::Map(&Mapping::of(&[may(
+static WORKFLOW_DISPATCH: Definition = Definition::new(&[
+    ValueType::Null,
+    ValueType::Map(&Mapping::new(&[optional(
         "inputs",
-        &Definition::of(&[Accepted::Map(&Mapping::loose(&NON_EMPTY, &DISPATCH_INPUT))]),
+        &Definition::new(&[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &DISPATCH_INPUT))]),
     )])),
 ]);
 
-static DISPATCH_INPUT: Definition = Definition::of(&[Accepted::Map(&Mapping::of(&[
-    may("description", &TEXT),
-    may(
+static DISPATCH_INPUT: Definition = Definition::new(&[ValueType::Map(&Mapping::new(&[
+    optional("description", &TEXT),
+    optional(
         "type",
-        &Definition::of(&[Accepted::Words(&["string", "boolean", "number", "environment", "choice"])]),
+        &Definition::new(&[ValueType::Words(&["string", "boolean", "number", "environment", "choice"])]),
     ),
-    may("required", &BOOLEAN),
-    may("default", &Definition::of(&INPUT_DEFAULT)),
-    may("options", &TEXT_LIST),
+    optional("required", &BOOLEAN),
+    optional("default", &Definition::new(&INPUT_DEFAULT)),
+    optional("options", &TEXT_LIST),
 ]))]);

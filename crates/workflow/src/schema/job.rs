@@ -7,113 +7,123 @@ use super::scopes::{
 use super::step::STEPS;
 use super::workflow::{CACHE_MODE, CONCURRENCY, DEFAULTS_RUN, PERMISSIONS};
 use super::{
-    ANY, ANY_LIST, Accepted, BOOLEAN, Definition, Mapping, NON_EMPTY, NON_EMPTY_ONE_OR_MORE, NUMBER,
-    Property, TEXT, may, must,
+    ANY, ANY_LIST, BOOLEAN, Definition, Mapping, NON_EMPTY, NON_EMPTY_ONE_OR_MORE, NUMBER, Property, TEXT,
+    ValueType, optional, required,
 };
 
 /// Troupe's own key in a job.
 pub(crate) const EXTENSION: &str = "x-troupe";
 
-pub(crate) static JOB: Definition = Definition::of(&[Accepted::Map(&WITH_STEPS), Accepted::Map(&CALL)]);
+pub(crate) static JOB: Definition = Definition::new(&[ValueType::Map(&WITH_STEPS), ValueType::Map(&CALL)]);
 
-static WITH_STEPS: Mapping = Mapping::of(&[
-    may("needs", &NON_EMPTY_ONE_OR_MORE),
-    may("if", &CONDITION),
-    may("strategy", &STRATEGY),
-    may("name", &NAME),
-    must("runs-on", &RUNS_ON),
-    may("timeout-minutes", &MINUTES),
-    may("cancel-timeout-minutes", &MINUTES),
-    may("continue-on-error", &Definition::within(IN_JOB, &[Accepted::Boolean])),
-    may("container", &CONTAINER),
-    may("services", &SERVICES),
-    may("env", &Definition::within(JOB_SECRETS, &[Accepted::Map(&Mapping::loose(&NON_EMPTY, &TEXT))])),
-    may("environment", &ENVIRONMENT),
-    may("permissions", &PERMISSIONS),
-    may("cache-mode", &CACHE_MODE),
-    may("concurrency", &JOB_CONCURRENCY),
-    may("outputs", &OUTPUTS),
-    may("defaults", &DEFAULTS),
-    may("steps", &STEPS),
-    may("snapshot", &SNAPSHOT),
-    may(EXTENSION, &Definition::of(&[Accepted::Foreign])),
+static WITH_STEPS: Mapping = Mapping::new(&[
+    optional("needs", &NON_EMPTY_ONE_OR_MORE),
+    optional("if", &CONDITION),
+    optional("strategy", &STRATEGY),
+    optional("name", &NAME),
+    required("runs-on", &RUNS_ON),
+    optional("timeout-minutes", &MINUTES),
+    optional("cancel-timeout-minutes", &MINUTES),
+    optional("continue-on-error", &Definition::with_scope(IN_JOB, &[ValueType::Boolean])),
+    optional("container", &CONTAINER),
+    optional("services", &SERVICES),
+    optional(
+        "env",
+        &Definition::with_scope(JOB_SECRETS, &[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &TEXT))]),
+    ),
+    optional("environment", &ENVIRONMENT),
+    optional("permissions", &PERMISSIONS),
+    optional("cache-mode", &CACHE_MODE),
+    optional("concurrency", &JOB_CONCURRENCY),
+    optional("outputs", &OUTPUTS),
+    optional("defaults", &DEFAULTS),
+    optional("steps", &STEPS),
+    optional("snapshot", &SNAPSHOT),
+    optional(EXTENSION, &Definition::new(&[ValueType::Foreign])),
 ]);
 
-static CALL: Mapping = Mapping::of(&[
-    may("name", &NAME),
-    must("uses", &NON_EMPTY),
-    may("with", &Definition::of(&[Accepted::Map(&Mapping::loose(&NON_EMPTY, &INPUT))])),
-    may("secrets", &SECRETS),
-    may("needs", &NON_EMPTY_ONE_OR_MORE),
-    may("if", &CONDITION),
-    may("permissions", &PERMISSIONS),
-    may("cache-mode", &CACHE_MODE),
-    may("concurrency", &JOB_CONCURRENCY),
-    may("strategy", &STRATEGY),
+static CALL: Mapping = Mapping::new(&[
+    optional("name", &NAME),
+    required("uses", &NON_EMPTY),
+    optional("with", &Definition::new(&[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &INPUT))])),
+    optional("secrets", &SECRETS),
+    optional("needs", &NON_EMPTY_ONE_OR_MORE),
+    optional("if", &CONDITION),
+    optional("permissions", &PERMISSIONS),
+    optional("cache-mode", &CACHE_MODE),
+    optional("concurrency", &JOB_CONCURRENCY),
+    optional("strategy", &STRATEGY),
 ]);
 
-static CONDITION: Definition = Definition::within(JOB_CONDITION, &[Accepted::Text]);
-static NAME: Definition = Definition::within(IN_JOB, &[Accepted::Text]);
-static MINUTES: Definition = Definition::within(IN_JOB, &[Accepted::Number]);
+static CONDITION: Definition = Definition::with_scope(JOB_CONDITION, &[ValueType::Text]);
+static NAME: Definition = Definition::with_scope(IN_JOB, &[ValueType::Text]);
+static MINUTES: Definition = Definition::with_scope(IN_JOB, &[ValueType::Number]);
 static JOB_CONCURRENCY: Definition =
-    Definition::within(IN_JOB, &[Accepted::NonEmpty, Accepted::Map(&CONCURRENCY)]);
+    Definition::with_scope(IN_JOB, &[ValueType::NonEmpty, ValueType::Map(&CONCURRENCY)]);
 
-static INPUT: Definition = Definition::within(IN_JOB, &[Accepted::Text, Accepted::Boolean, Accepted::Number]);
+static INPUT: Definition =
+    Definition::with_scope(IN_JOB, &[ValueType::Text, ValueType::Boolean, ValueType::Number]);
 static SECRET: Definition =
-    Definition::within(JOB_SECRETS, &[Accepted::Text, Accepted::Boolean, Accepted::Number]);
-static SECRETS: Definition =
-    Definition::of(&[Accepted::Map(&Mapping::loose(&NON_EMPTY, &SECRET)), Accepted::Words(&["inherit"])]);
+    Definition::with_scope(JOB_SECRETS, &[ValueType::Text, ValueType::Boolean, ValueType::Number]);
+static SECRETS: Definition = Definition::new(&[
+    ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &SECRET)),
+    ValueType::Words(&["inherit"]),
+]);
 
-static RUNS_ON: Definition = Definition::within(
+static RUNS_ON: Definition = Definition::with_scope(
     IN_JOB,
     &[
-        Accepted::NonEmpty,
-        Accepted::List(&NON_EMPTY),
-        Accepted::Map(&Mapping::of(&[may("group", &NON_EMPTY), may("labels", &NON_EMPTY_ONE_OR_MORE)])),
-    ],
-);
-
-pub(super) static STRATEGY: Definition = Definition::within(
-    AFTER_NEEDS,
-    &[Accepted::Map(&Mapping::of(&[
-        may("fail-fast", &BOOLEAN),
-        may("max-parallel", &NUMBER),
-        may("matrix", &Definition::of(&[Accepted::Map(&MATRIX)])),
-    ]))],
-);
-
-static MATRIX: Mapping = Mapping { properties: &MATRIX_KEYS, others: Some((&NON_EMPTY, &ANY_LIST)) };
-static MATRIX_KEYS: [Property; 2] = [may("include", &COMBINATIONS), may("exclude", &COMBINATIONS)];
-static COMBINATIONS: Definition = Definition::of(&[Accepted::List(&COMBINATION)]);
-static COMBINATION: Definition = Definition::of(&[Accepted::Map(&Mapping::loose(&NON_EMPTY, &ANY))]);
-
-static ENVIRONMENT: Definition = Definition::within(
-    IN_JOB,
-    &[
-        Accepted::Text,
-        Accepted::Map(&Mapping::of(&[
-            must("name", &TEXT),
-            may("url", &Definition::within(RUNNER_NO_SECRETS, &[Accepted::Text])),
-            may("deployment", &BOOLEAN),
+        ValueType::NonEmpty,
+        ValueType::List(&NON_EMPTY),
+        ValueType::Map(&Mapping::new(&[
+            optional("group", &NON_EMPTY),
+            optional("labels", &NON_EMPTY_ONE_OR_MORE),
         ])),
     ],
 );
 
-static OUTPUTS: Definition = Definition::of(&[Accepted::Map(&Mapping::loose(
+pub(super) static STRATEGY: Definition = Definition::with_scope(
+    AFTER_NEEDS,
+    &[ValueType::Map(&Mapping::new(&[
+        optional("fail-fast", &BOOLEAN),
+        optional("max-parallel", &NUMBER),
+        optional("matrix", &Definition::new(&[ValueType::Map(&MATRIX)])),
+    ]))],
+);
+
+static MATRIX: Mapping = Mapping { properties: &MATRIX_KEYS, others: Some((&NON_EMPTY, &ANY_LIST)) };
+static MATRIX_KEYS: [Property; 2] = [optional("include", &COMBINATIONS), optional("exclude", &COMBINATIONS)];
+static COMBINATIONS: Definition = Definition::new(&[ValueType::List(&COMBINATION)]);
+static COMBINATION: Definition =
+    Definition::new(&[ValueType::Map(&Mapping::with_any_keys(&NON_EMPTY, &ANY))]);
+
+static ENVIRONMENT: Definition = Definition::with_scope(
+    IN_JOB,
+    &[
+        ValueType::Text,
+        ValueType::Map(&Mapping::new(&[
+            required("name", &TEXT),
+            optional("url", &Definition::with_scope(RUNNER_NO_SECRETS, &[ValueType::Text])),
+            optional("deployment", &BOOLEAN),
+        ])),
+    ],
+);
+
+static OUTPUTS: Definition = Definition::new(&[ValueType::Map(&Mapping::with_any_keys(
     &NON_EMPTY,
-    &Definition::within(RUNNER, &[Accepted::Text]),
+    &Definition::with_scope(RUNNER, &[ValueType::Text]),
 ))]);
 
-static DEFAULTS: Definition = Definition::of(&[Accepted::Map(&Mapping::of(&[may(
+static DEFAULTS: Definition = Definition::new(&[ValueType::Map(&Mapping::new(&[optional(
     "run",
-    &Definition::within(JOB_DEFAULTS, &[Accepted::Map(&DEFAULTS_RUN)]),
+    &Definition::with_scope(JOB_DEFAULTS, &[ValueType::Map(&DEFAULTS_RUN)]),
 )]))]);
 
-static SNAPSHOT: Definition = Definition::of(&[
-    Accepted::NonEmpty,
-    Accepted::Map(&Mapping::of(&[
-        must("image-name", &NON_EMPTY),
-        may("if", &Definition::within(IN_JOB, &[Accepted::Text])),
-        may("version", &NON_EMPTY),
+static SNAPSHOT: Definition = Definition::new(&[
+    ValueType::NonEmpty,
+    ValueType::Map(&Mapping::new(&[
+        required("image-name", &NON_EMPTY),
+        optional("if", &Definition::with_scope(IN_JOB, &[ValueType::Text])),
+        optional("version", &NON_EMPTY),
     ])),
 ]);

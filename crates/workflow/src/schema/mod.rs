@@ -17,9 +17,9 @@ mod whole_expressions;
 mod workflow;
 
 pub(crate) use action::{COMPOSITE_ACTION, CONTAINER_ACTION, NODE_ACTION};
-pub(crate) use events::types_of;
-pub(crate) use read::{UNDECIDED, read};
-pub(crate) use scalar::{explained, first_line, read_text};
+pub(crate) use events::activity_types;
+pub(crate) use read::{AMBIGUOUS_MAP_MESSAGE, read};
+pub(crate) use scalar::{first_line, message_with_hint, read_text};
 pub(crate) use scopes::{ACTION_CONDITION, JOB_SECRETS, STEP_CONDITION, WORKFLOW_OUTPUT};
 pub(crate) use scopes::{JOB as IN_JOB, JOB_CONDITION};
 
@@ -31,10 +31,10 @@ pub(crate) struct Definition {
     /// expressions.
     pub scope: Option<Scope>,
     /// The value must match one of these.
-    pub accepted: &'static [Accepted],
+    pub accepted: &'static [ValueType],
 }
 
-pub(crate) enum Accepted {
+pub(crate) enum ValueType {
     Null,
     Boolean,
     Number,
@@ -66,22 +66,22 @@ pub(crate) struct Property {
 
 impl Definition {
     /// With the scope of the enclosing value.
-    pub(crate) const fn of(accepted: &'static [Accepted]) -> Self {
+    pub(crate) const fn new(accepted: &'static [ValueType]) -> Self {
         Self { scope: None, accepted }
     }
 
-    pub(crate) const fn within(scope: Scope, accepted: &'static [Accepted]) -> Self {
+    pub(crate) const fn with_scope(scope: Scope, accepted: &'static [ValueType]) -> Self {
         Self { scope: Some(scope), accepted }
     }
 }
 
 impl Mapping {
-    pub(crate) const fn of(properties: &'static [Property]) -> Self {
+    pub(crate) const fn new(properties: &'static [Property]) -> Self {
         Self { properties, others: None }
     }
 
     /// A map whose keys the file's author chooses.
-    pub(crate) const fn loose(key: &'static Definition, value: &'static Definition) -> Self {
+    pub(crate) const fn with_any_keys(key: &'static Definition, value: &'static Definition) -> Self {
         Self { properties: &[], others: Some((key, value)) }
     }
 
@@ -91,35 +91,35 @@ impl Mapping {
 }
 
 /// An optional key.
-pub(crate) const fn may(name: &'static str, definition: &'static Definition) -> Property {
+pub(crate) const fn optional(name: &'static str, definition: &'static Definition) -> Property {
     Property { name, definition, required: false }
 }
 
 /// A required key.
-pub(crate) const fn must(name: &'static str, definition: &'static Definition) -> Property {
+pub(crate) const fn required(name: &'static str, definition: &'static Definition) -> Property {
     Property { name, definition, required: true }
 }
 
-pub(crate) static TEXT: Definition = Definition::of(&[Accepted::Text]);
-pub(crate) static NON_EMPTY: Definition = Definition::of(&[Accepted::NonEmpty]);
-pub(crate) static BOOLEAN: Definition = Definition::of(&[Accepted::Boolean]);
-pub(crate) static NUMBER: Definition = Definition::of(&[Accepted::Number]);
+pub(crate) static TEXT: Definition = Definition::new(&[ValueType::Text]);
+pub(crate) static NON_EMPTY: Definition = Definition::new(&[ValueType::NonEmpty]);
+pub(crate) static BOOLEAN: Definition = Definition::new(&[ValueType::Boolean]);
+pub(crate) static NUMBER: Definition = Definition::new(&[ValueType::Number]);
 /// A single value or a list.
 pub(crate) static NON_EMPTY_ONE_OR_MORE: Definition =
-    Definition::of(&[Accepted::List(&NON_EMPTY), Accepted::NonEmpty]);
-pub(crate) static NON_EMPTY_LIST: Definition = Definition::of(&[Accepted::List(&NON_EMPTY)]);
-pub(crate) static TEXT_LIST: Definition = Definition::of(&[Accepted::List(&TEXT)]);
+    Definition::new(&[ValueType::List(&NON_EMPTY), ValueType::NonEmpty]);
+pub(crate) static NON_EMPTY_LIST: Definition = Definition::new(&[ValueType::List(&NON_EMPTY)]);
+pub(crate) static TEXT_LIST: Definition = Definition::new(&[ValueType::List(&TEXT)]);
 /// Any YAML value.
-pub(crate) static ANY: Definition = Definition::of(&[
-    Accepted::Null,
-    Accepted::Boolean,
-    Accepted::Number,
-    Accepted::Text,
-    Accepted::List(&ANY),
-    Accepted::Map(&ANY_MAP),
+pub(crate) static ANY: Definition = Definition::new(&[
+    ValueType::Null,
+    ValueType::Boolean,
+    ValueType::Number,
+    ValueType::Text,
+    ValueType::List(&ANY),
+    ValueType::Map(&ANY_MAP),
 ]);
-static ANY_MAP: Mapping = Mapping::loose(&TEXT, &ANY);
-pub(crate) static ANY_LIST: Definition = Definition::of(&[Accepted::List(&ANY)]);
+static ANY_MAP: Mapping = Mapping::with_any_keys(&TEXT, &ANY);
+pub(crate) static ANY_LIST: Definition = Definition::new(&[ValueType::List(&ANY)]);
 pub(crate) use whole_expressions::refuse_whole_expressions;
 /// The whole file.
 pub(crate) use workflow::WORKFLOW;

@@ -7,43 +7,43 @@ use std::collections::HashSet;
 
 use super::job::EXTENSION;
 use super::scalar;
-use super::{ANY, Accepted, Definition, Mapping};
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, nearest};
+use super::{ANY, Definition, Mapping, ValueType};
+use crate::diagnostic::{At, closest_match};
+use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Scope, fold_case};
-use crate::template::{Content, Foreign, Template};
+use crate::template::{Content, ExtensionYaml, Template};
 use crate::yaml::{Key, Node, Value};
 
 /// GitHub's message for a map whose keys fit several definitions.
-pub(crate) const UNDECIDED: &str = "There's not enough info to determine what you meant.";
+pub(crate) const AMBIGUOUS_MAP_MESSAGE: &str = "There's not enough info to determine what you meant.";
 
-pub(crate) fn read(node: &Node, definition: &'static Definition, complaints: &mut Complaints) -> Template {
-    Reader { complaints }.value(node, definition, Scope::NONE)
+pub(crate) fn read(node: &Node, definition: &'static Definition, diags: &mut Diagnostics) -> Template {
+    Reader { diags }.value(node, definition, Scope::NONE)
 }
 
 struct Reader<'a> {
-    complaints: &'a mut Complaints,
+    diags: &'a mut Diagnostics,
 }
 
 impl Reader<'_> {
     fn value(&mut self, node: &Node, definition: &'static Definition, around: Scope) -> Template {
         let scope = definition.scope.unwrap_or(around);
         let at = node.at;
-        if definition.accepted.iter().any(|form| matches!(form, Accepted::Foreign)) {
-            return Template { at, content: Content::Foreign(Foreign(node.clone())) };
+        if definition.accepted.iter().any(|form| matches!(form, ValueType::Foreign)) {
+            return Template { at, content: Content::Foreign(ExtensionYaml(node.clone())) };
         }
         match &node.value {
             Value::Scalar(scalar) => {
-                let read = scalar::read(scalar, at, scope, self.complaints);
-                scalar::check(read, definition, scope, self.complaints)
+                let read = scalar::read(scalar, at, scope, self.diags);
+                scalar::check(read, definition, scope, self.diags)
             }
             Value::List(items) => {
                 let item = definition.accepted.iter().find_map(|form| match form {
-                    Accepted::List(item) => Some(*item),
+                    ValueType::List(item) => Some(*item),
                     _ => None,
                 });
                 let Some(item) = item else {
-                    self.complaints.invalid(at, "A sequence was not expected");
+                    self.diags.invalid(at, "A sequence was not expected");
                     return Template { at, content: Content::List(Vec::new()) };
                 };
                 let items = items.iter().map(|node| self.value(node, item, scope)).collect();
@@ -53,23 +53,23 @@ impl Reader<'_> {
                 let maps: Vec<_> = definition
                     .accepted
                     .iter()
-                    .filter_map(|form| if let Accepted::Map(map) = form { Some(*map) } else { None })
+                    .filter_map(|form| if let ValueType::Map(map) = form { Some(*map) } else { None })
                     .collect();
                 let is_ignored = |key: &str| {
                     let ignores =
-                        |form: &Accepted| matches!(form, Accepted::Ignoring(keys) if keys.contains(&key));
+                        |form: &ValueType| matches!(form, ValueType::Ignoring(keys) if keys.contains(&key));
                     definition.accepted.iter().any(ignores)
                         && maps.iter().all(|map| map.property(key).is_none())
                 };
                 let (ignored, entries): (Vec<_>, Vec<_>) =
                     entries.iter().partition(|(key, _)| is_ignored(&key.text));
                 for (key, _) in &ignored {
-                    self.complaints
+                    self.diags
                         .warn(key.at, format!("this event has no filter `{}`, so it is ignored", key.text));
                 }
                 if maps.is_empty() {
                     if ignored.is_empty() || !entries.is_empty() {
-                        self.complaints.invalid(at, "A mapping was not expected");
+                        self.diags.invalid(at, "A mapping was not expected");
                     }
                     return Template { at, content: Content::Map(Vec::new()) };
                 }
@@ -90,11 +90,11 @@ impl Reader<'_> {
         let (mut seen, mut has_dynamic_key, mut is_known) = (HashSet::new(), false, true);
         let mut read = Vec::new();
         for (key, node) in entries {
-            let name = scalar::read_text(&key.text, key.at, scope, self.complaints);
+            let name = scalar::read_text(&key.text, key.at, scope, self.diags);
             let Content::Text(text) = &name.content else {
                 has_dynamic_key = true;
                 if scope.is_empty() {
-                    self.complaints.invalid(key.at, "A template expression is not allowed in this context");
+                    self.diags.invalid(key.at, "A template expression is not allowed in this context");
                     continue;
                 }
                 let all_others = maps.iter().all(|map| map.properties.is_empty());
@@ -104,14 +104,14 @@ impl Reader<'_> {
                 continue;
             };
             if !text.is_empty() && !seen.insert(fold_case(text)) {
-                self.complaints.invalid(key.at, format!("'{}' is already defined", scalar::short(text)));
+                self.diags.invalid(key.at, format!("'{}' is already defined", scalar::excerpt(text)));
                 continue;
             }
             if let Some(definition) = property(&mut maps, text) {
                 let value = self.value(node, definition, scope);
                 read.push((name, value));
             } else if let Some((key_definition, value_definition)) = others {
-                let name = scalar::check(name, key_definition, scope, self.complaints);
+                let name = scalar::check(name, key_definition, scope, self.diags);
                 let value = self.value(node, value_definition, scope);
                 read.push((name, value));
             } else {
@@ -120,22 +120,22 @@ impl Reader<'_> {
             }
         }
         match maps.as_slice() {
-            [map] if !has_dynamic_key => self.required(at, map, &seen),
+            [map] if !has_dynamic_key => self.check_required(at, map, &seen),
             [_] => {}
             several => {
-                self.undecided(at, several);
+                self.report_ambiguous_map(at, several);
                 if !is_known {
-                    self.complaints.follows(at);
+                    self.diags.mark_follow_on(at);
                 }
             }
         }
         Template { at, content: Content::Map(read) }
     }
 
-    fn required(&mut self, at: At, map: &Mapping, seen: &HashSet<String>) {
+    fn check_required(&mut self, at: At, map: &Mapping, seen: &HashSet<String>) {
         for property in map.properties.iter().filter(|property| property.required) {
             if !seen.contains(&fold_case(property.name)) {
-                self.complaints.invalid(at, format!("Required property is missing: {}", property.name));
+                self.diags.invalid(at, format!("Required property is missing: {}", property.name));
             }
         }
     }
@@ -145,14 +145,14 @@ impl Reader<'_> {
             maps.iter().flat_map(|map| map.properties).map(|property| property.name).collect();
         known.sort_unstable();
         known.dedup();
-        let hint = nearest(known.iter().copied(), text).map(|near| format!(". Did you mean {near:?}?"));
-        let (hint, text) = (hint.unwrap_or_else(|| ".".to_owned()), scalar::short(text));
-        self.complaints.invalid(at, format!("Unexpected value '{text}'{hint} Allowed: {}", known.join(", ")));
+        let hint = closest_match(known.iter().copied(), text).map(|near| format!(". Did you mean {near:?}?"));
+        let (hint, text) = (hint.unwrap_or_else(|| ".".to_owned()), scalar::excerpt(text));
+        self.diags.invalid(at, format!("Unexpected value '{text}'{hint} Allowed: {}", known.join(", ")));
     }
 
     /// Reports a map whose keys fit several definitions, and lists the keys that would decide. The newest
     /// keys are left out, as GitHub does.
-    fn undecided(&mut self, at: At, maps: &[&Mapping]) {
+    fn report_ambiguous_map(&mut self, at: At, maps: &[&Mapping]) {
         let is_once = |name: &str| maps.iter().filter(|map| map.property(name).is_some()).count() == 1;
         let mut telling: Vec<_> = maps
             .iter()
@@ -161,8 +161,8 @@ impl Reader<'_> {
             .filter(|name| is_once(name) && !["wait", "wait-all", "cancel", EXTENSION].contains(name))
             .collect();
         telling.sort_unstable();
-        let message = format!("{UNDECIDED} Add one of these properties");
-        self.complaints.invalid(at, format!("{message}: {}", telling.join(", ")));
+        let message = format!("{AMBIGUOUS_MAP_MESSAGE} Add one of these properties");
+        self.diags.invalid(at, format!("{message}: {}", telling.join(", ")));
     }
 }
 

@@ -1,66 +1,66 @@
 //! Reads scalars: parses the `${{ }}` in them and checks them against their definition. Rules:
 //! actions/languageservices `workflow-parser/src/templates/template-reader.ts`.
 
-use super::{Accepted, Definition};
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, nearest};
-use crate::expression::{Error, Expression, MAX_LENGTH, Scope, Unknown};
+use super::{Definition, ValueType};
+use crate::diagnostic::{At, closest_match};
+use crate::diagnostic_list::Diagnostics;
+use crate::expression::{Error, Expression, MAX_LENGTH, Scope, UnknownName};
 use crate::template::{Content, Template};
-use crate::yaml::{Plain, Scalar, number_text};
+use crate::yaml::{Scalar, ScalarType, number_text};
 
 const OPEN: &str = "${{";
 const INSERT: &str = "insert";
 
 /// Shortens a value for a message.
-pub(super) fn short(text: &str) -> String {
+pub(super) fn excerpt(text: &str) -> String {
     text.chars().take(200).collect()
 }
 
 /// Converts a scalar to its type. Text may contain expressions.
-pub(super) fn read(scalar: &Scalar, at: At, scope: Scope, complaints: &mut Complaints) -> Template {
+pub(super) fn read(scalar: &Scalar, at: At, scope: Scope, diags: &mut Diagnostics) -> Template {
     let content = match scalar.plain {
-        Plain::Null => Content::Null,
-        Plain::Boolean(value) => Content::Boolean(value),
-        Plain::Number(value) => Content::Number(value),
-        Plain::Text => return read_text(&scalar.text, at, scope, complaints),
+        ScalarType::Null => Content::Null,
+        ScalarType::Boolean(value) => Content::Boolean(value),
+        ScalarType::Number(value) => Content::Number(value),
+        ScalarType::Text => return read_text(&scalar.text, at, scope, diags),
     };
     Template { at, content }
 }
 
 /// Parses the expressions in a text. If one is invalid, reports it and keeps the text as it is.
-pub(crate) fn read_text(text: &str, at: At, scope: Scope, complaints: &mut Complaints) -> Template {
+pub(crate) fn read_text(text: &str, at: At, scope: Scope, diags: &mut Diagnostics) -> Template {
     let as_it_is = || Template { at, content: Content::Text(text.to_owned()) };
     if !text.contains(OPEN) {
         return as_it_is();
     }
     let Ok(parts) = split(text) else {
         let message = "The expression is not closed. An unescaped ${{ sequence was found, but the closing }} sequence was not found.";
-        complaints.invalid(at, message);
+        diags.invalid(at, message);
         return as_it_is();
     };
     // The combined expression would be too long anyway, so do not parse thousands of parts.
     let inside =
         parts.iter().map(|part| if let Part::Inside(inside) = part { inside.chars().count() } else { 0 });
     if parts.len() > 1 && inside.sum::<usize>() > MAX_LENGTH {
-        complaints.invalid(at, format!("Exceeded max expression length {MAX_LENGTH}"));
+        diags.invalid(at, format!("Exceeded max expression length {MAX_LENGTH}"));
         return as_it_is();
     }
     let (mut read, mut wrong) = (Vec::new(), false);
     for part in &parts {
         match part {
             Part::Text(text) => read.push(Part::Text(text)),
-            Part::Inside(inside) => match inner(inside, scope) {
-                Ok(Inner::Insert) if parts.len() > 1 => {
-                    complaints.invalid(at, "The directive 'insert' is not allowed in this context. Directives are not supported for expressions that are embedded within a string. Directives are only supported when the entire value is an expression.");
+            Part::Inside(inside) => match parse_placeholder(inside, scope) {
+                Ok(Placeholder::Insert) if parts.len() > 1 => {
+                    diags.invalid(at, "The directive 'insert' is not allowed in this context. Directives are not supported for expressions that are embedded within a string. Directives are only supported when the entire value is an expression.");
                     return as_it_is();
                 }
-                Ok(Inner::Insert) => return Template { at, content: Content::Insert },
-                Ok(Inner::Expression(expression)) if parts.len() == 1 => {
-                    return Template { at, content: alone(expression) };
+                Ok(Placeholder::Insert) => return Template { at, content: Content::Insert },
+                Ok(Placeholder::Expression(expression)) if parts.len() == 1 => {
+                    return Template { at, content: simplify_literal(expression) };
                 }
-                Ok(Inner::Expression(_)) => read.push(Part::Inside(inside.trim())),
+                Ok(Placeholder::Expression(_)) => read.push(Part::Inside(inside.trim())),
                 Err(message) => {
-                    complaints.invalid(at, message);
+                    diags.invalid(at, message);
                     wrong = true;
                 }
             },
@@ -69,23 +69,23 @@ pub(crate) fn read_text(text: &str, at: At, scope: Scope, complaints: &mut Compl
     if wrong {
         return as_it_is();
     }
-    match Expression::parse(&put_together(&read), &scope) {
+    match Expression::parse(&to_format_call(&read), &scope) {
         Ok(expression) => Template {
             at,
             content: Content::Expression(Expression { interpolated: Some(text.into()), ..expression }),
         },
         Err(error) => {
-            complaints.invalid(at, error.to_string());
+            diags.invalid(at, error.to_string());
             as_it_is()
         }
     }
 }
 
 /// The first line of a text, cut after about this many characters, but never within an expression.
-pub(crate) fn first_line(text: &str, most: usize) -> String {
+pub(crate) fn first_line(text: &str, max: usize) -> String {
     let (text, mut line) = (text.trim_start(), String::new());
     for part in split(text).unwrap_or_else(|()| vec![Part::Text(text)]) {
-        let left = most.saturating_sub(line.chars().count());
+        let left = max.saturating_sub(line.chars().count());
         match part {
             Part::Inside(inside) if left > 0 => line.extend([OPEN, inside, "}}"]),
             Part::Inside(_) => break,
@@ -115,7 +115,7 @@ fn split(text: &str) -> Result<Vec<Part<'_>>, ()> {
             parts.push(Part::Text(&rest[..open]));
         }
         let inside = &rest[open + OPEN.len()..];
-        let close = closing(inside).ok_or(())?;
+        let close = find_closing_braces(inside).ok_or(())?;
         parts.push(Part::Inside(&inside[..close]));
         rest = &inside[close + 2..];
     }
@@ -126,7 +126,7 @@ fn split(text: &str) -> Result<Vec<Part<'_>>, ()> {
 }
 
 /// The position of the closing `}}`, ignoring those in quoted strings.
-fn closing(inside: &str) -> Option<usize> {
+fn find_closing_braces(inside: &str) -> Option<usize> {
     let bytes = inside.as_bytes();
     let mut quoted = false;
     for (at, byte) in bytes.iter().enumerate() {
@@ -139,13 +139,13 @@ fn closing(inside: &str) -> Option<usize> {
     None
 }
 
-enum Inner {
+enum Placeholder {
     Insert,
     Expression(Expression),
 }
 
 /// Parses the text between `${{` and `}}`.
-fn inner(inside: &str, scope: Scope) -> Result<Inner, String> {
+fn parse_placeholder(inside: &str, scope: Scope) -> Result<Placeholder, String> {
     let inside = inside.trim();
     if inside.is_empty() {
         return Err("An expression was expected".to_owned());
@@ -154,34 +154,36 @@ fn inner(inside: &str, scope: Scope) -> Result<Inner, String> {
         inside.strip_prefix(INSERT).filter(|rest| rest.is_empty() || rest.starts_with(char::is_whitespace))
     {
         return match rest.split_whitespace().count() {
-            0 => Ok(Inner::Insert),
+            0 => Ok(Placeholder::Insert),
             count => Err(format!(
                 "Exactly 0 parameter(s) were expected following the directive 'insert'. Actual parameter count: {count}"
             )),
         };
     }
-    Expression::parse(inside, &scope).map(Inner::Expression).map_err(|error| explained(&error, &scope))
+    Expression::parse(inside, &scope)
+        .map(Placeholder::Expression)
+        .map_err(|error| message_with_hint(&error, &scope))
 }
 
 /// The error message, with the allowed names if a name is unknown.
-pub(crate) fn explained(error: &Error, scope: &Scope) -> String {
+pub(crate) fn message_with_hint(error: &Error, scope: &Scope) -> String {
     hint(error, scope).map_or_else(|| error.to_string(), |hint| format!("{error}. {hint}"))
 }
 
 /// Suggests names if a context or function is unknown.
 fn hint(error: &Error, scope: &Scope) -> Option<String> {
     let (name, known): (_, Vec<_>) = match error.unknown.as_ref()? {
-        Unknown::Context(name) => (name, scope.contexts.to_vec()),
-        Unknown::Function(name) => (name, scope.function_names().collect()),
+        UnknownName::Context(name) => (name, scope.contexts.to_vec()),
+        UnknownName::Function(name) => (name, scope.function_names().collect()),
     };
-    let near = nearest(known.iter().copied(), name).map(|near| format!("Did you mean {near:?}? "));
+    let near = closest_match(known.iter().copied(), name).map(|near| format!("Did you mean {near:?}? "));
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
     Some(format!("{}Allowed here: {known}", near.unwrap_or_default()))
 }
 
 /// A value that is one expression. If that is only a string literal, the value is the literal: `${{ '${{'
 /// }}`.
-fn alone(expression: Expression) -> Content {
+fn simplify_literal(expression: Expression) -> Content {
     let literal = expression.literal_text().filter(|_| expression.text().starts_with('\''));
     match literal {
         Some(text) => Content::Text(text.to_owned()),
@@ -190,7 +192,7 @@ fn alone(expression: Expression) -> Content {
 }
 
 /// Combines text and expressions into one expression: `a-${{ b }}` becomes `format('a-{0}', b)`.
-fn put_together(parts: &[Part<'_>]) -> String {
+fn to_format_call(parts: &[Part<'_>]) -> String {
     let (mut format, mut arguments, mut count) = (String::new(), String::new(), 0);
     for part in parts {
         match part {
@@ -213,17 +215,17 @@ pub(super) fn check(
     template: Template,
     definition: &'static Definition,
     scope: Scope,
-    complaints: &mut Complaints,
+    diags: &mut Diagnostics,
 ) -> Template {
     let at = template.at;
     match &template.content {
         Content::Expression(_) if scope.is_empty() => {
-            complaints.invalid(at, "A template expression is not allowed in this context");
+            diags.invalid(at, "A template expression is not allowed in this context");
             template
         }
         Content::Expression(_) => template,
         Content::Insert => {
-            complaints.invalid(at, "Unexpected value '${{ insert }}'");
+            diags.invalid(at, "Unexpected value '${{ insert }}'");
             template
         }
         content if definition.accepted.iter().any(|form| fits(form, content)) => template,
@@ -233,46 +235,47 @@ pub(super) fn check(
             if definition.accepted.iter().any(|form| fits(form, &content)) {
                 return Template { at, content };
             }
-            complaints.invalid(at, unexpected(&content, definition));
+            diags.invalid(at, unexpected(&content, definition));
             template
         }
     }
 }
 
-fn fits(form: &Accepted, content: &Content) -> bool {
+fn fits(form: &ValueType, content: &Content) -> bool {
     match (form, content) {
-        (Accepted::Null, Content::Null)
-        | (Accepted::Boolean, Content::Boolean(_))
-        | (Accepted::Number, Content::Number(_))
-        | (Accepted::Text, Content::Text(_)) => true,
-        (Accepted::NonEmpty, Content::Text(text)) => !text.is_empty(),
-        (Accepted::Words(words), Content::Text(text)) => words.contains(&text.as_str()),
+        (ValueType::Null, Content::Null)
+        | (ValueType::Boolean, Content::Boolean(_))
+        | (ValueType::Number, Content::Number(_))
+        | (ValueType::Text, Content::Text(_)) => true,
+        (ValueType::NonEmpty, Content::Text(text)) => !text.is_empty(),
+        (ValueType::Words(words), Content::Text(text)) => words.contains(&text.as_str()),
         _ => false,
     }
 }
 
 fn unexpected(content: &Content, definition: &Definition) -> String {
     let text = match content {
-        Content::Text(text) => short(text),
+        Content::Text(text) => excerpt(text),
         Content::Number(number) => number_text(*number),
         _ => String::new(),
     };
     let message = format!("Unexpected value '{text}'");
     let words = definition.accepted.iter().find_map(|form| match form {
-        Accepted::Words(words) => Some(*words),
+        ValueType::Words(words) => Some(*words),
         _ => None,
     });
     let expected = definition.accepted.iter().find_map(|form| match form {
-        Accepted::Boolean => Some("true or false"),
-        Accepted::Number => Some("a number"),
-        Accepted::NonEmpty => Some("a non-empty string"),
-        Accepted::Map(_) => Some("a map"),
-        Accepted::List(_) => Some("a list"),
+        ValueType::Boolean => Some("true or false"),
+        ValueType::Number => Some("a number"),
+        ValueType::NonEmpty => Some("a non-empty string"),
+        ValueType::Map(_) => Some("a map"),
+        ValueType::List(_) => Some("a list"),
         _ => None,
     });
     match (words, expected) {
         (Some(words), _) => {
-            let hint = nearest(words.iter().copied(), &text).map(|near| format!(" Did you mean {near:?}?"));
+            let hint =
+                closest_match(words.iter().copied(), &text).map(|near| format!(" Did you mean {near:?}?"));
             format!("{message}.{} Allowed: {}", hint.unwrap_or_default(), words.join(", "))
         }
         (None, Some(expected)) => format!("{message}, expected {expected}"),

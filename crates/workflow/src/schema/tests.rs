@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::events::ON;
 use super::workflow::PERMISSIONS;
-use super::{Accepted, Definition, WORKFLOW};
+use super::{Definition, ValueType, WORKFLOW};
 use crate::compile::{NoFiles, lint};
 
 /// Keys that have an effect.
@@ -117,8 +117,8 @@ fn collect(
     seen.push(definition);
     for form in definition.accepted {
         match form {
-            Accepted::List(item) => collect(of, item, seen, found),
-            Accepted::Map(map) => {
+            ValueType::List(item) => collect(of, item, seen, found),
+            ValueType::Map(map) => {
                 for property in map.properties {
                     found.insert(format!("{of}.{}", property.name));
                     collect(property.name, property.definition, seen, found);
@@ -138,9 +138,9 @@ fn every_key_is_read_or_refused() {
     let mut found = BTreeSet::new();
     collect("the file", &WORKFLOW, &mut Vec::new(), &mut found);
     let refused = REFUSED.iter().map(|(name, ..)| name);
-    let said: BTreeSet<String> =
+    let notices: BTreeSet<String> =
         READ.iter().chain(NOTHING).chain(refused).map(|name| (*name).to_owned()).collect();
-    assert_eq!(found, said);
+    assert_eq!(found, notices);
     for (name, job, step) in [&("", "", "run: x")].into_iter().chain(REFUSED) {
         let runs_on = if job.starts_with("runs-on") { "" } else { "runs-on: x" };
         let text = format!("on: push\njobs:\n  a:\n    {runs_on}\n    {job}\n    steps: [{{{step}}}]\n");

@@ -2,9 +2,9 @@
 //! evaluates them before it reads the file. The model supports this only for `strategy`.
 
 use super::job::STRATEGY;
-use super::{Accepted, Definition, Mapping};
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut};
+use super::{Definition, Mapping, ValueType};
+use crate::diagnostic::{At, excerpt};
+use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 /// An expression that the model cannot hold.
@@ -12,7 +12,7 @@ use crate::template::{Content, Template};
 pub(crate) struct WholeExpression {
     pub at: At,
     /// The key whose value contains the expression.
-    pub of: String,
+    pub parent_key: String,
     /// True if the expression is only a key of that value.
     pub is_key: bool,
 }
@@ -27,28 +27,37 @@ pub(crate) fn whole_expressions(
     found
 }
 
-fn walk(of: &str, template: &Template, definition: &'static Definition, found: &mut Vec<WholeExpression>) {
+fn walk(
+    parent_key: &str,
+    template: &Template,
+    definition: &'static Definition,
+    found: &mut Vec<WholeExpression>,
+) {
     if std::ptr::eq(definition, &raw const STRATEGY) {
         return;
     }
     let maps: Vec<&'static Mapping> = definition
         .accepted
         .iter()
-        .filter_map(|form| if let Accepted::Map(map) = form { Some(*map) } else { None })
+        .filter_map(|form| if let ValueType::Map(map) = form { Some(*map) } else { None })
         .collect();
-    let variables = maps.iter().any(|map| is_of_variables(map));
+    let variables = maps.iter().any(|map| is_variable_map(map));
     match &template.content {
         Content::Expression(_) => {
             let whole =
-                definition.accepted.iter().all(|form| matches!(form, Accepted::Map(_) | Accepted::List(_)));
+                definition.accepted.iter().all(|form| matches!(form, ValueType::Map(_) | ValueType::List(_)));
             if whole && !variables {
-                found.push(WholeExpression { at: template.at, of: of.to_owned(), is_key: false });
+                found.push(WholeExpression {
+                    at: template.at,
+                    parent_key: parent_key.to_owned(),
+                    is_key: false,
+                });
             }
         }
         Content::List(items) => {
             for form in definition.accepted {
-                if let Accepted::List(item) = form {
-                    items.iter().for_each(|one| walk(of, one, item, found));
+                if let ValueType::List(item) = form {
+                    items.iter().for_each(|one| walk(parent_key, one, item, found));
                 }
             }
         }
@@ -64,7 +73,11 @@ fn walk(of: &str, template: &Template, definition: &'static Definition, found: &
                     }
                     // `env` and similar maps support `${{ insert }}`.
                     Content::Insert if variables => {}
-                    _ => found.push(WholeExpression { at: key.at, of: of.to_owned(), is_key: true }),
+                    _ => found.push(WholeExpression {
+                        at: key.at,
+                        parent_key: parent_key.to_owned(),
+                        is_key: true,
+                    }),
                 }
             }
         }
@@ -73,8 +86,8 @@ fn walk(of: &str, template: &Template, definition: &'static Definition, found: &
 }
 
 /// True for maps of names and text such as `env`, where expressions for the whole map are supported.
-fn is_of_variables(map: &Mapping) -> bool {
-    let is_text = |value: &Definition| value.accepted.iter().any(|form| matches!(form, Accepted::Text));
+fn is_variable_map(map: &Mapping) -> bool {
+    let is_text = |value: &Definition| value.accepted.iter().any(|form| matches!(form, ValueType::Text));
     map.properties.is_empty() && map.others.is_some_and(|(_, value)| is_text(value))
 }
 
@@ -82,20 +95,20 @@ fn is_of_variables(map: &Mapping) -> bool {
 pub(crate) fn refuse_whole_expressions(
     template: &Template,
     definition: &'static Definition,
-    c: &mut Complaints,
+    diags: &mut Diagnostics,
 ) {
-    for WholeExpression { at, of, is_key } in whole_expressions(template, definition) {
-        let of = cut(&of);
+    for WholeExpression { at, parent_key, is_key } in whole_expressions(template, definition) {
+        let parent_key = excerpt(&parent_key);
         let message = match is_key {
             true => format!(
-                "an expression as a key in {of} is not supported; write out the key \
+                "an expression as a key in {parent_key} is not supported; write out the key \
                  and use an expression for its value"
             ),
             false => format!(
-                "a single expression for {of} is not supported; write out its entries \
+                "a single expression for {parent_key} is not supported; write out its entries \
                  and use expressions inside them"
             ),
         };
-        c.unsupported(at, message);
+        diags.unsupported(at, message);
     }
 }

@@ -1,4 +1,4 @@
-//! Steps that run beside later ones. Their output, results and variables count from when a step waits for them.
+//! Steps that run in the background. Their output, results and variables count from when a step waits for them.
 //! Rules: actions/runner `BackgroundStepCoordinator.cs`.
 
 use std::collections::BTreeMap;
@@ -6,23 +6,23 @@ use std::collections::BTreeMap;
 use domain::Outcome;
 
 use super::Course;
-use super::course::Open;
-use super::end::Note;
 use super::order::{Mode, Next};
-use super::over::StepExit;
+use super::order_result::StepExit;
+use super::report::Note;
+use super::sequencer::ActiveOrder;
 
 /// By the index of the step.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Background {
-    /// The orders that have started steps that nobody has waited for.
-    detached: BTreeMap<u16, Open>,
-    /// With their reasons.
+pub(super) struct BackgroundSteps {
+    /// Background steps that no step has waited for yet.
+    detached: BTreeMap<u16, ActiveOrder>,
+    /// The outcome and reason of each failed background step.
     failures: BTreeMap<u16, (Outcome, String)>,
 }
 
 impl Course {
     /// The current step has started in the background.
-    pub(super) fn detach(&mut self, open: Open) {
+    pub(super) fn detach(&mut self, open: ActiveOrder) {
         self.background.detached.insert(open.order.step, open);
         self.levels[0].at += 1;
     }
@@ -41,7 +41,7 @@ impl Course {
 
     /// After the job's last step. When nothing is left to join, any failure counts for the job, even if the step
     /// that waited for it was allowed to fail.
-    pub(super) fn join_the_rest(&mut self) -> Option<Next> {
+    pub(super) fn join_remaining(&mut self) -> Option<Next> {
         if let Some((_, open)) = self.background.detached.pop_first() {
             return Some(self.join(open, false));
         }
@@ -51,11 +51,11 @@ impl Course {
         None
     }
 
-    fn join(&mut self, mut open: Open, cancel: bool) -> Next {
+    fn join(&mut self, mut open: ActiveOrder, cancel: bool) -> Next {
         self.count += 1;
         open.order.mode = Mode::Join { detached: open.order.number, cancel };
         (open.order.number, open.order.stopping) = (self.count, self.stopped.is_some());
-        Next::Order(self.open.insert(open).order.clone())
+        Next::Order(self.active.insert(open).order.clone())
     }
 
     /// `is_cancelled` says that a step has ended this one on purpose.

@@ -3,9 +3,9 @@
 
 use domain::{Annotation, Level};
 
-/// In characters. `MAX_NAME` is for the title and the file.
-pub(super) const MAX_MESSAGE: usize = 4096;
-const MAX_NAME: usize = 255;
+/// In characters. `MAX_NAME_CHARS` is for the title and the file.
+pub(super) const MAX_MESSAGE_CHARS: usize = 4096;
+const MAX_NAME_CHARS: usize = 255;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
@@ -34,11 +34,11 @@ pub enum Command {
     /// One of these two after its file was read: JSON with the matchers to add, and the owners of those to remove.
     Matchers { add: String, remove: Vec<String> },
     /// `group`, `endgroup` and `echo`: only change how the log is displayed.
-    Shown,
+    DisplayOnly,
 }
 
 /// One way to write commands.
-struct Form {
+struct CommandSyntax {
     open: &'static str,
     close: &'static str,
     /// Between properties.
@@ -49,14 +49,14 @@ struct Form {
 }
 
 /// `::name key=value,key=value::data`, and the older `##[name key=value;key=value]data`.
-static FORMS: [Form; 2] = [
-    Form { open: "::", close: "::", separator: ',', in_properties: "\r\n%:,", in_data: "\r\n%" },
-    Form { open: "##[", close: "]", separator: ';', in_properties: "\r\n%;]", in_data: "\r\n%;]" },
+static SYNTAXES: [CommandSyntax; 2] = [
+    CommandSyntax { open: "::", close: "::", separator: ',', in_properties: "\r\n%:,", in_data: "\r\n%" },
+    CommandSyntax { open: "##[", close: "]", separator: ';', in_properties: "\r\n%;]", in_data: "\r\n%;]" },
 ];
 
 /// The form of a line, its name with the properties, and its data.
-fn split(line: &str) -> Option<(&'static Form, &str, &str)> {
-    FORMS.iter().find_map(|form| {
+fn split(line: &str) -> Option<(&'static CommandSyntax, &str, &str)> {
+    SYNTAXES.iter().find_map(|form| {
         let (head, data) = line.trim_start().strip_prefix(form.open)?.split_once(form.close)?;
         Some((form, head, data))
     })
@@ -65,7 +65,7 @@ fn split(line: &str) -> Option<(&'static Form, &str, &str)> {
 /// Whether a line begins like a command. Much faster than [`parse`].
 #[must_use]
 pub fn may_be_command(line: &[u8]) -> bool {
-    FORMS.iter().any(|form| line.trim_ascii_start().starts_with(form.open.as_bytes()))
+    SYNTAXES.iter().any(|form| line.trim_ascii_start().starts_with(form.open.as_bytes()))
 }
 
 /// The length of the value in a line with `add-mask`, as it is written. None for other lines.
@@ -83,11 +83,11 @@ pub fn masked_bytes(line: &[u8]) -> Option<usize> {
 pub fn parse(line: &str) -> Option<Command> {
     let (form, head, data) = split(line)?;
     let (name, properties) = head.split_once(' ').unwrap_or((head, ""));
-    let data = unescaped(data, form.in_data);
+    let data = unescape(data, form.in_data);
     let property = |wanted: &str| {
         let named = |pair: &str| {
             let (name, value) = pair.split_once('=')?;
-            name.trim().eq_ignore_ascii_case(wanted).then(|| unescaped(value, form.in_properties))
+            name.trim().eq_ignore_ascii_case(wanted).then(|| unescape(value, form.in_properties))
         };
         properties.split(form.separator).find_map(named).unwrap_or_default()
     };
@@ -95,9 +95,9 @@ pub fn parse(line: &str) -> Option<Command> {
         let number = |name| property(name).trim().parse().unwrap_or(0);
         Some(Command::Annotate(Annotation {
             level,
-            message: cut(&data, MAX_MESSAGE),
-            title: cut(&property("title"), MAX_NAME),
-            file: cut(&property("file"), MAX_NAME),
+            message: truncate(&data, MAX_MESSAGE_CHARS),
+            title: truncate(&property("title"), MAX_NAME_CHARS),
+            file: truncate(&property("file"), MAX_NAME_CHARS),
             line: number("line"),
             column: number("col"),
             step: 0,
@@ -116,21 +116,21 @@ pub fn parse(line: &str) -> Option<Command> {
         "add-path" => Some(Command::Path(data)),
         "add-matcher" => Some(Command::AddMatcher(data)),
         "remove-matcher" => Some(Command::RemoveMatcher { owner: property("owner"), file: data }),
-        "group" | "endgroup" | "echo" => Some(Command::Shown),
+        "group" | "endgroup" | "echo" => Some(Command::DisplayOnly),
         _ => None,
     }
 }
 
 /// True if the line has the token that ends `stop-commands`.
 #[must_use]
-pub fn resumes(line: &str, token: &str) -> bool {
-    FORMS.iter().any(|form| {
+pub fn is_resume_token(line: &str, token: &str) -> bool {
+    SYNTAXES.iter().any(|form| {
         line.trim().strip_prefix(form.open).and_then(|rest| rest.strip_suffix(form.close)) == Some(token)
     })
 }
 
 /// Decodes these characters in one pass, so that the results are not decoded again.
-fn unescaped(text: &str, escaped: &str) -> String {
+fn unescape(text: &str, escaped: &str) -> String {
     let (mut out, mut rest) = (String::with_capacity(text.len()), text);
     while let Some(at) = rest.find('%') {
         out.push_str(&rest[..at]);
@@ -145,8 +145,8 @@ fn unescaped(text: &str, escaped: &str) -> String {
     out + rest
 }
 
-pub(super) fn cut(text: &str, most: usize) -> String {
-    text.chars().take(most).collect()
+pub(super) fn truncate(text: &str, max: usize) -> String {
+    text.chars().take(max).collect()
 }
 
 #[cfg(test)]
@@ -178,7 +178,7 @@ mod tests {
             ("##[add-mask]::", Some(Command::Mask("::".to_owned()))),
             ("##[command]git status", None),
             ("::debug::x", Some(Command::Debug)),
-            ("::group::x", Some(Command::Shown)),
+            ("::group::x", Some(Command::DisplayOnly)),
             ("::stop-commands::tok", Some(Command::Stop("tok".to_owned()))),
             ("std::vec::Vec", None),
             ("::std::vec::Vec", None),
@@ -188,14 +188,18 @@ mod tests {
         ] {
             assert_eq!(parse(line), wanted, "{line}");
         }
-        assert!(resumes(" ::tok:: ", "tok") && !resumes("::other::", "tok") && !resumes("tok", "tok"));
+        assert!(
+            is_resume_token(" ::tok:: ", "tok")
+                && !is_resume_token("::other::", "tok")
+                && !is_resume_token("tok", "tok")
+        );
     }
 
     #[test]
     fn long_annotation_is_cut() {
         let found = parse(&format!("::notice title={}::{}", "t".repeat(9999), "m".repeat(9999)));
         assert!(
-            matches!(found, Some(Command::Annotate(a)) if a.message.len() == MAX_MESSAGE && a.title.len() == MAX_NAME)
+            matches!(found, Some(Command::Annotate(a)) if a.message.len() == MAX_MESSAGE_CHARS && a.title.len() == MAX_NAME_CHARS)
         );
     }
 }

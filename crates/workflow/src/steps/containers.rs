@@ -5,16 +5,16 @@ use domain::{Container, Service};
 use super::Course;
 use crate::budget::{Budget, size_of_texts, size_of_variables};
 
-/// For all services of a job together, after they are evaluated.
-const SERVICES: Budget = Budget::mebibytes(8);
+/// Limits the total size of a job's evaluated services.
+const SERVICES_BUDGET: Budget = Budget::mebibytes(8);
 
 impl Course {
     /// Evaluates the expressions of one of the job's containers.
     pub fn container(&self, container: &Container) -> Result<Container, String> {
-        let e = self.before();
+        let e = self.pre_job_evaluator();
         let (user, password) = &container.credentials;
         Ok(Container {
-            image: e.name("image", &container.image)?,
+            image: e.scalar_text("image", &container.image)?,
             env: e.variables("env", &container.env)?,
             ports: e.texts("ports", &container.ports)?,
             volumes: e.texts("volumes", &container.volumes)?,
@@ -27,8 +27,8 @@ impl Course {
 
     /// Evaluates the expressions of the job's services.
     pub fn services(&self) -> Result<Vec<Service>, String> {
-        let (mut services, mut budget) = (Vec::new(), SERVICES);
-        for Service { name, container } in &self.given.spec.services {
+        let (mut services, mut budget) = (Vec::new(), SERVICES_BUDGET);
+        for Service { name, container } in &self.input.spec.services {
             let container = self.container(container).map_err(|why| format!("services.{name}: {why}"))?;
             budget.take(size(&container)).map_err(|over| format!("services: the values take {over}"))?;
             services.push(Service { name: name.clone(), container });

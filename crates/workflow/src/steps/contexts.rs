@@ -6,26 +6,26 @@ use domain::{ActionSource, Variables};
 
 use super::Course;
 use super::evaluate::{Evaluator, to_object};
-use super::level::{self, Action, Level};
+use super::frame::{self, CompositeAction, StepFrame};
 use crate::expression::{Environment, Object, Value};
 
 impl Course {
     /// The environment of the current step, without the step's own `env`.
-    pub(super) fn env_around(&self) -> Variables {
-        [self.env.clone(), self.env_of_actions()].concat()
+    pub(super) fn inherited_env(&self) -> Variables {
+        [self.env.clone(), self.enclosing_actions_env()].concat()
     }
 
     /// Environment variables of the steps that use the actions around the current step.
-    pub(super) fn env_of_actions(&self) -> Variables {
+    pub(super) fn enclosing_actions_env(&self) -> Variables {
         self.levels.last().and_then(|level| level.action.as_ref()).map(|a| a.env.clone()).unwrap_or_default()
     }
 
     /// Adds variables that a file can override before `env`, and those that it cannot override after it.
     /// Later ones win.
     /// `called` is the name of the step.
-    pub(super) fn with_facts(&self, env: Variables, called: &str) -> Variables {
-        let mut env = [env, self.given.facts.clone()].concat();
-        if self.given.spec.expressions {
+    pub(super) fn with_runner_env(&self, env: Variables, called: &str) -> Variables {
+        let mut env = [env, self.input.facts.clone()].concat();
+        if self.input.spec.expressions {
             env.insert(0, ("CI".to_owned(), "true".to_owned()));
             env.push(("GITHUB_ACTION".to_owned(), called.to_owned()));
             env.extend(
@@ -39,8 +39,8 @@ impl Course {
         env
     }
 
-    pub(super) fn before(&self) -> Evaluator<'static> {
-        Evaluator::before_the_job(self.contexts(&[]), self.given.spec.expressions, &self.given.path)
+    pub(super) fn pre_job_evaluator(&self) -> Evaluator<'static> {
+        Evaluator::without_workspace(self.contexts(&[]), self.input.spec.expressions, &self.input.path)
     }
 
     pub(super) fn evaluator<'a>(
@@ -49,19 +49,19 @@ impl Course {
         files: &'a dyn Environment,
         place: String,
     ) -> Evaluator<'a> {
-        Evaluator { contexts: self.contexts(env), files, expressions: self.given.spec.expressions, place }
+        Evaluator { contexts: self.contexts(env), files, expressions: self.input.spec.expressions, place }
     }
 
     /// The name of the current or next step.
-    pub(super) fn called(&self) -> String {
-        self.levels.last().map(|level| level::called(&level.steps, level.at)).unwrap_or_default()
+    pub(super) fn current_step_name(&self) -> String {
+        self.levels.last().map(|level| frame::step_name(&level.steps, level.at)).unwrap_or_default()
     }
 
     /// The context `github` for the current step.
-    fn of_step(&self, github: &Value, action: Option<&Action>) -> Value {
-        let own = with(github, [("action", Value::text(self.called()))]);
+    fn github_context(&self, github: &Value, action: Option<&CompositeAction>) -> Value {
+        let own = with_entries(github, [("action", Value::text(self.current_step_name()))]);
         let Some(action) = action else { return own };
-        let failed = self.levels.last().is_some_and(Level::failed);
+        let failed = self.levels.last().is_some_and(StepFrame::failed);
         let status = if failed { "failure" } else { "success" };
         let source = |part: fn(&ActionSource) -> &str| Value::text(action.source.as_ref().map_or("", part));
         let facts = [
@@ -70,7 +70,7 @@ impl Course {
             ("action_repository", source(|source| &source.repository)),
             ("action_ref", source(|source| &source.git_ref)),
         ];
-        with(&own, facts)
+        with_entries(&own, facts)
     }
 
     pub(super) fn contexts(&self, env: &[(String, String)]) -> Object {
@@ -87,10 +87,10 @@ impl Course {
         // An action cannot use `secrets`, `vars` and `needs`, so that it behaves the same wherever it is
         // used.
         let kept = |name: &str| action.is_none() || !matches!(name, "secrets" | "vars" | "needs");
-        for (name, value) in self.given.contexts.iter().filter(|(name, _)| kept(name)) {
+        for (name, value) in self.input.contexts.iter().filter(|(name, _)| kept(name)) {
             let value = match (name.as_str(), action) {
-                ("github", _) => self.of_step(value, action),
-                ("job", _) => with(value, [("status", Value::text(status))]),
+                ("github", _) => self.github_context(value, action),
+                ("job", _) => with_entries(value, [("status", Value::text(status))]),
                 _ => value.clone(),
             };
             all.insert(name, value);
@@ -105,17 +105,17 @@ impl Course {
 }
 
 /// The contexts for the inputs of an action and their defaults, which see the action's own repository and ref.
-pub(super) fn of_action(contexts: &Object, source: Option<&ActionSource>) -> Object {
+pub(super) fn action_contexts(contexts: &Object, source: Option<&ActionSource>) -> Object {
     let Some(source) = source else { return contexts.clone() };
     let own = [
         ("action_repository", Value::text(&source.repository)),
         ("action_ref", Value::text(&source.git_ref)),
     ];
-    contexts.with([("github", with(contexts.get("github").unwrap_or(&Value::Null), own))])
+    contexts.with([("github", with_entries(contexts.get("github").unwrap_or(&Value::Null), own))])
 }
 
 /// Adds names to a map, or replaces their values.
-fn with(value: &Value, added: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
+fn with_entries(value: &Value, added: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
     let none = Object::default();
     let map = if let Value::Object(map) = value { map } else { &none };
     Value::Object(Arc::new(map.with(added)))

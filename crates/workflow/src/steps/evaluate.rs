@@ -6,8 +6,8 @@ use std::sync::Arc;
 use domain::{StepSpec, Variables};
 
 use crate::budget::{Budget, size_of_texts, size_of_variables};
-use crate::complaints::Complaints;
-use crate::diagnostic::{At, cut_at};
+use crate::diagnostic::{At, truncate};
+use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Environment, Expression, Function, NoEnvironment, Object, Scope, Value};
 use crate::graph;
 use crate::model::Condition;
@@ -30,10 +30,10 @@ const CONDITION: Scope = Scope {
     ],
 };
 
-/// For a list or a map, such as `env`, after it is evaluated. Linux gives a process half as much.
-const EVALUATED: Budget = Budget::mebibytes(4);
+/// Limits an evaluated list or map, such as `env`. This is twice Linux's limit for a process's environment.
+const COLLECTION_BUDGET: Budget = Budget::mebibytes(4);
 /// In characters. An error may quote a long value.
-const MAX_ERROR: usize = 2000;
+const MAX_ERROR_CHARS: usize = 2000;
 
 pub(super) struct Evaluator<'a> {
     pub(super) contexts: Object,
@@ -53,25 +53,25 @@ impl Evaluator<'_> {
         }
     }
 
-    fn complain(&self, field: &str, why: impl std::fmt::Display) -> String {
+    fn field_error(&self, field: &str, why: impl std::fmt::Display) -> String {
         let place = if self.place.is_empty() { String::new() } else { format!("{}: ", self.place) };
-        cut_at(&format!("{place}{field}: {why}"), MAX_ERROR)
+        truncate(&format!("{place}{field}: {why}"), MAX_ERROR_CHARS)
     }
 
     fn count(&self, field: &str, bytes: usize, budget: &mut Budget) -> Result<(), String> {
-        budget.take(bytes).map_err(|over| self.complain(field, format!("the values take {over}")))
+        budget.take(bytes).map_err(|over| self.field_error(field, format!("the values take {over}")))
     }
 
     fn value(&self, field: &str, text: &str) -> Result<Value, String> {
         if !self.expressions || !text.contains("${{") {
             return Ok(Value::text(text));
         }
-        let mut complaints = Complaints::default();
-        let template = schema::read_text(text, At::START, TEXT, &mut complaints);
-        if let Some(first) = complaints.sorted().first() {
-            return Err(self.complain(field, &first.message));
+        let mut diags = Diagnostics::default();
+        let template = schema::read_text(text, At::START, TEXT, &mut diags);
+        if let Some(first) = diags.into_errors().first() {
+            return Err(self.field_error(field, &first.message));
         }
-        template.resolve(&self.contexts, self.files).map_err(|(_, error)| self.complain(field, error))
+        template.resolve(&self.contexts, self.files).map_err(|(_, error)| self.field_error(field, error))
     }
 
     pub(super) fn text(&self, field: &str, text: &str) -> Result<String, String> {
@@ -79,17 +79,17 @@ impl Evaluator<'_> {
     }
 
     /// Evaluates what must be text: a map or a list would become the word `Object` or `Array`.
-    pub(super) fn name(&self, field: &str, text: &str) -> Result<String, String> {
+    pub(super) fn scalar_text(&self, field: &str, text: &str) -> Result<String, String> {
         match self.value(field, text)? {
             Value::Object(_) | Value::Array(_) => {
-                Err(self.complain(field, "expected text, found a map or a list; write out its keys"))
+                Err(self.field_error(field, "expected text, found a map or a list; write out its keys"))
             }
             other => Ok(other.as_text().to_string()),
         }
     }
 
     pub(super) fn texts(&self, field: &str, texts: &[String]) -> Result<Vec<String>, String> {
-        let (mut found, mut budget) = (Vec::new(), EVALUATED);
+        let (mut found, mut budget) = (Vec::new(), COLLECTION_BUDGET);
         for text in texts {
             let text = self.text(field, text)?;
             self.count(field, size_of_texts([&text]), &mut budget)?;
@@ -100,10 +100,10 @@ impl Evaluator<'_> {
 
     /// Evaluates names and values. An entry without a name is a map whose entries are inserted.
     pub(super) fn variables(&self, field: &str, variables: &Variables) -> Result<Variables, String> {
-        let (mut found, mut budget) = (Variables::new(), EVALUATED);
+        let (mut found, mut budget) = (Variables::new(), COLLECTION_BUDGET);
         for (name, text) in variables {
             let entries = match name.as_str() {
-                "" => self.inserted(field, text)?,
+                "" => self.inserted_entries(field, text)?,
                 _ => vec![(name.clone(), self.text(&format!("{field}.{name}"), text)?)],
             };
             self.count(field, size_of_variables(&entries), &mut budget)?;
@@ -112,13 +112,13 @@ impl Evaluator<'_> {
         Ok(found)
     }
 
-    fn inserted(&self, field: &str, text: &str) -> Result<Variables, String> {
+    fn inserted_entries(&self, field: &str, text: &str) -> Result<Variables, String> {
         match self.value(field, text)? {
             Value::Object(map) => {
                 Ok(map.iter().map(|(name, value)| (name.to_owned(), value.as_text().to_string())).collect())
             }
             other if other.as_text().is_empty() => Ok(Variables::new()),
-            _ => Err(self.complain(field, "expected a map of names and values")),
+            _ => Err(self.field_error(field, "expected a map of names and values")),
         }
     }
 
@@ -127,7 +127,7 @@ impl Evaluator<'_> {
         match &*self.text(field, text)? {
             "true" => Ok(true),
             "false" | "" => Ok(false),
-            other => Err(self.complain(field, format!("expected true or false, found {other:?}"))),
+            other => Err(self.field_error(field, format!("expected true or false, found {other:?}"))),
         }
     }
 
@@ -138,29 +138,29 @@ impl Evaluator<'_> {
             return Ok(0);
         }
         let minutes = text.trim().parse::<f64>().ok().filter(|minutes| *minutes > 0.0 && minutes.is_finite());
-        let bad = || self.complain(field, format!("expected a number of minutes above 0, found {text:?}"));
+        let bad = || self.field_error(field, format!("expected a number of minutes above 0, found {text:?}"));
         Ok(((minutes.ok_or_else(bad)? * 60_000.0) as u64).max(1))
     }
 
-    pub(super) fn condition(&self, text: &str, steps: graph::Steps) -> Result<bool, String> {
+    pub(super) fn condition(&self, text: &str, steps: graph::StepStatus) -> Result<bool, String> {
         let text = text.trim();
         if text.is_empty() || text.eq_ignore_ascii_case("success()") {
             return Ok(!steps.failed && !steps.is_interrupted());
         }
         let parsed = Expression::parse(text, &CONDITION).and_then(|expression| {
-            if expression.asks_for_status() {
+            if expression.has_status_function() {
                 return Ok(expression);
             }
             Expression::parse(&format!("success() && ({text})"), &CONDITION)
         });
-        let expression = parsed.map_err(|error| self.complain("if", error))?;
+        let expression = parsed.map_err(|error| self.field_error("if", error))?;
         let condition = Condition { at: At::START, expression, written: text.to_owned() };
         graph::step_runs(&condition, steps, self.files, &self.contexts)
-            .map_err(|error| self.complain("if", error.message))
+            .map_err(|error| self.field_error("if", error.message))
     }
 
     /// For expressions that are evaluated before the job starts, when there is no workspace yet.
-    pub(super) fn before_the_job(contexts: Object, expressions: bool, place: &str) -> Evaluator<'static> {
+    pub(super) fn without_workspace(contexts: Object, expressions: bool, place: &str) -> Evaluator<'static> {
         Evaluator { contexts, files: &NoEnvironment, expressions, place: place.to_owned() }
     }
 }
@@ -178,7 +178,7 @@ pub(super) fn to_object(variables: &[(String, String)]) -> Value {
 }
 
 /// Appends variables, and removes earlier ones of the same names.
-pub(super) fn replace(variables: &mut Variables, new: Variables) {
+pub(super) fn override_variables(variables: &mut Variables, new: Variables) {
     let mut names = HashSet::new();
     let mut new: Variables = new.into_iter().rev().filter(|(name, _)| names.insert(name.clone())).collect();
     new.reverse();

@@ -2,7 +2,7 @@
 //! GitHub, "Environment files"; actions/runner `src/Runner.Worker/FileCommandManager.cs`.
 
 /// Parses names and values: `NAME=value`, or `NAME<<DELIMITER`, lines and `DELIMITER`. Later ones win.
-pub(super) fn pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
+pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
     let text = String::from_utf8_lossy(bytes);
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     // A carriage return is part of the value. GitHub's runner removes it only on Windows.
@@ -47,7 +47,7 @@ pub(super) fn pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
 }
 
 /// Directories for the PATH, one per line.
-pub(super) fn paths(bytes: &[u8]) -> Vec<String> {
+pub(super) fn parse_paths(bytes: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(bytes);
     text.lines()
         .map(|line| line.trim_start_matches('\u{feff}'))
@@ -64,7 +64,7 @@ mod tests {
     fn environment_files_are_parsed() {
         let ok = |text: &str, wanted: &[(&str, &str)]| {
             let wanted: Vec<_> = wanted.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect();
-            assert_eq!(pairs(text.as_bytes()), Ok(wanted), "{text:?}");
+            assert_eq!(parse_pairs(text.as_bytes()), Ok(wanted), "{text:?}");
         };
         ok("", &[]);
         ok("a=1\nb=x=y\n\nc=\n", &[("a", "1"), ("b", "x=y"), ("c", "")]);
@@ -79,9 +79,9 @@ mod tests {
             ("a<<EOF\nb\n EOF", "closing delimiter"),
             ("<<EOF\nEOF", "name"),
         ] {
-            let why = pairs(bad.as_bytes()).unwrap_err();
+            let why = parse_pairs(bad.as_bytes()).unwrap_err();
             assert!(why.contains(word), "{bad:?}: {why}");
         }
-        assert_eq!(paths(b"/a b\n\n/c\n"), ["/a b", "/c"]);
+        assert_eq!(parse_paths(b"/a b\n\n/c\n"), ["/a b", "/c"]);
     }
 }

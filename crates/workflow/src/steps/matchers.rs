@@ -10,18 +10,18 @@ use domain::{Annotation, Level};
 use regex::bytes::{Captures, Regex};
 use serde::Deserialize;
 
-use super::commands::{MAX_MESSAGE, cut};
+use super::commands::{MAX_MESSAGE_CHARS, truncate};
 
-/// For all matchers of a job. Each pattern is tried on every line.
+/// Limits all matchers of a job together. Each pattern is tried on every line.
 const MAX_PATTERNS: usize = 64;
-/// The names of [`Parts`], in their order.
-const NAMES: [&str; 6] = ["file", "line", "column", "severity", "message", "fromPath"];
+/// The names of [`CapturedFields`], in their order.
+const FIELD_NAMES: [&str; 6] = ["file", "line", "column", "severity", "message", "fromPath"];
 const MESSAGE: usize = 4;
 
 static COLOURS: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"\x1b\[[0-9;]*m?").ok());
 
 /// What the patterns of one matcher have found so far.
-type Parts = [Option<String>; NAMES.len()];
+type CapturedFields = [Option<String>; FIELD_NAMES.len()];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -55,8 +55,8 @@ struct PatternDefinition {
 #[derive(Debug)]
 struct Pattern {
     regex: Regex,
-    /// The group of each of [`Parts`].
-    groups: [Option<usize>; NAMES.len()],
+    /// The group of each of [`CapturedFields`].
+    groups: [Option<usize>; FIELD_NAMES.len()],
 }
 
 #[derive(Debug)]
@@ -71,13 +71,13 @@ struct Matcher {
 
 /// The matchers of one stream of output, newest first.
 #[derive(Debug, Clone, Default)]
-pub struct Matchers(Vec<Running>);
+pub struct Matchers(Vec<MatcherState>);
 
 #[derive(Debug, Clone)]
-struct Running {
+struct MatcherState {
     matcher: Arc<Matcher>,
     /// For each pattern but the last: what was found if it matched the line before.
-    found: Vec<Option<Parts>>,
+    found: Vec<Option<CapturedFields>>,
 }
 
 impl Matchers {
@@ -87,9 +87,9 @@ impl Matchers {
             serde_json::from_str(json.trim_start_matches('\u{feff}')).map_err(|e| e.to_string())?;
         within_limit(file.problem_matcher.iter().map(|one| one.pattern.len()).sum())?;
         let running = |definition: Definition| {
-            let owner = cut(&definition.owner, 100);
+            let owner = truncate(&definition.owner, 100);
             let matcher = Matcher::new(definition).map_err(|why| format!("the matcher {owner:?}: {why}"))?;
-            Ok(Running { found: vec![None; matcher.patterns.len() - 1], matcher: Arc::new(matcher) })
+            Ok(MatcherState { found: vec![None; matcher.patterns.len() - 1], matcher: Arc::new(matcher) })
         };
         file.problem_matcher.into_iter().map(running).collect::<Result<_, String>>().map(Self)
     }
@@ -147,12 +147,12 @@ fn within_limit(patterns: usize) -> Result<(), String> {
     }
 }
 
-impl Running {
+impl MatcherState {
     /// Later patterns come first, so that each sees what the one before it found in the previous line.
-    fn read(&mut self, line: &[u8]) -> Option<Parts> {
+    fn read(&mut self, line: &[u8]) -> Option<CapturedFields> {
         let Self { matcher, found } = self;
         for (at, pattern) in matcher.patterns.iter().enumerate().rev() {
-            let before = if at == 0 { Some(Parts::default()) } else { found[at - 1].take() };
+            let before = if at == 0 { Some(CapturedFields::default()) } else { found[at - 1].take() };
             let now =
                 before.as_ref().and_then(|before| Some(pattern.add(before, &pattern.regex.captures(line)?)));
             if at < found.len() {
@@ -170,7 +170,7 @@ impl Running {
 }
 
 impl Pattern {
-    fn add(&self, before: &Parts, captures: &Captures<'_>) -> Parts {
+    fn add(&self, before: &CapturedFields, captures: &Captures<'_>) -> CapturedFields {
         let text = |group| captures.get(group).map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
         std::array::from_fn(|part| before[part].clone().or_else(|| text(self.groups[part]?)))
     }
@@ -190,7 +190,7 @@ impl Matcher {
             let regex = dialect::compile(&one.regexp)?;
             let groups = [one.file, one.line, one.column, one.severity, one.message, one.from_path];
             if let Some(part) = groups.iter().position(|group| *group >= Some(regex.captures_len())) {
-                return Err(format!("`{}` names a group that the pattern does not have", NAMES[part]));
+                return Err(format!("`{}` names a group that the pattern does not have", FIELD_NAMES[part]));
             }
             patterns.push(Pattern { regex, groups });
         }
@@ -201,7 +201,7 @@ impl Matcher {
     }
 
     /// None for an empty message or an unknown severity.
-    fn annotation(&self, parts: Parts) -> Option<Annotation> {
+    fn annotation(&self, parts: CapturedFields) -> Option<Annotation> {
         let [file, line, column, severity, message, from_path] = parts.map(Option::unwrap_or_default);
         let or = |found: String, default: &String| if found.is_empty() { default.clone() } else { found };
         let from_path = or(from_path, &self.from_path);
@@ -211,7 +211,7 @@ impl Matcher {
         };
         let level = level(&or(severity, &self.severity)).filter(|_| !message.trim().is_empty())?;
         let (line, column) = (line.parse().unwrap_or(0), column.parse().unwrap_or(0));
-        let message = cut(&message, MAX_MESSAGE);
+        let message = truncate(&message, MAX_MESSAGE_CHARS);
         Some(Annotation { level, message, title: String::new(), file, line, column, step: 0 })
     }
 }

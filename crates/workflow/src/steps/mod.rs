@@ -5,30 +5,30 @@
 //! "Contexts"; actions/runner `src/Runner.Worker/StepsRunner.cs`, `Handlers/CompositeActionHandler.cs`.
 
 mod background;
+mod carry_over;
 pub mod commands;
 mod conclude;
 mod containers;
 mod contexts;
-mod course;
-mod end;
 mod evaluate;
 mod files;
-mod kept;
-mod late;
-mod level;
+mod frame;
 mod limits;
 pub mod matchers;
 mod order;
-mod over;
+mod order_result;
 mod prepare;
 mod programs;
+mod report;
+mod resolve_action;
+mod sequencer;
 mod server_url;
 mod shell;
 
 pub use crate::expression::from_json;
-pub use course::Course;
-pub use end::{End, Note};
 pub use order::{Args, Found, Given, Image, Mode, Next, Order, Wanted, What};
-pub use over::{Answer, Over, Post, Written};
+pub use order_result::{Answer, Over, Post, Written};
 pub use prepare::shows_values;
 pub use programs::input_variable;
+pub use report::{End, Note};
+pub use sequencer::Course;

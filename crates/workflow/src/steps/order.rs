@@ -1,4 +1,4 @@
-//! The input of a course, and the orders it returns.
+//! The input of a sequencer, and the orders it returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use domain::{Action, ActionSource, JobSpec, LateAction, Native, Variables};
 use serde::{Deserialize, Serialize};
 
-use super::end::End;
+use super::report::End;
 use crate::expression::Value;
 
-/// Everything a course needs to know about its job.
+/// Everything a sequencer needs to know about its job.
 #[derive(Debug, Clone)]
 pub struct Given {
     pub spec: Arc<JobSpec>,
@@ -22,7 +22,7 @@ pub struct Given {
     /// The directory of a Node.js, as the steps see it, without the major version at its end.
     pub node: String,
     /// `github`, `runner`, `matrix`, `strategy`, `inputs`, `needs`, `secrets` and `vars`, by name. Missing
-    /// ones are null. The course adds `env`, `steps` and `job.status`.
+    /// ones are null. The sequencer adds `env`, `steps` and `job.status`.
     pub contexts: Vec<(String, Value)>,
     /// Environment variables that no step can change.
     pub facts: Variables,
@@ -52,7 +52,7 @@ pub struct Order {
     pub stopping: bool,
     /// Milliseconds. 0 if the step has no timeout.
     pub timeout_ms: u64,
-    /// Nothing follows, however this ends.
+    /// No order follows this one, whatever its outcome.
     pub last: bool,
     pub mode: Mode,
     pub what: What,
@@ -147,18 +147,18 @@ pub struct Wanted {
     /// Identifies the step.
     pub step: Vec<usize>,
     pub late: LateAction,
-    /// Those of a built-in action. Text.
+    /// The inputs of a built-in action, not yet evaluated.
     pub inputs: Variables,
 }
 
-/// What the caller has found.
+/// The result of looking up an action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Found {
     /// The workspace has the same file as the commit.
     Unchanged,
     /// The workspace has no action there.
     Absent,
-    /// Its files and its runtime are in place.
+    /// A different action, whose files and runtime are ready.
     Other(Box<Action>),
     /// Why the action cannot be used.
     Unusable(String),

@@ -19,7 +19,7 @@ pub(super) fn argv(shell: &str) -> Result<Vec<String>, String> {
 
 /// Adapts a script to its shell. Without these lines, PowerShell would continue after errors and ignore the
 /// exit code of the last program.
-pub(super) fn framed(argv: &[String], script: String) -> String {
+pub(super) fn wrap_script(argv: &[String], script: String) -> String {
     if argv.first().is_none_or(|program| program != "pwsh") {
         return script;
     }
@@ -60,7 +60,7 @@ mod tests {
         ] {
             assert_eq!(argv(shell).map(|words| words.join("|")), Ok(wanted.to_owned()), "{shell}");
         }
-        let framed = |shell| framed(&argv(shell).unwrap_or_default(), "x".to_owned());
+        let framed = |shell| wrap_script(&argv(shell).unwrap_or_default(), "x".to_owned());
         assert_eq!(framed("bash"), "x");
         assert!(framed("pwsh").starts_with("$ErrorActionPreference = 'stop'\nx\nif "));
         assert!(argv("perl").is_err_and(|why| why.contains("{0}")));

@@ -15,7 +15,7 @@ use super::{MAX_BYTES, Node, Value};
 use crate::diagnostic::{At, Diagnostic};
 
 /// Each time lines are moved, the text is parsed again. This limits the total, in bytes.
-const MAX_READ: usize = 8 * MAX_BYTES;
+const MAX_REPARSED_BYTES: usize = 8 * MAX_BYTES;
 
 /// Parses a text with `document`, whose errors name the line with the wrong indentation.
 pub(super) fn read(
@@ -23,7 +23,7 @@ pub(super) fn read(
     document: impl Fn(&str) -> Result<Node, Diagnostic>,
 ) -> Result<Node, Diagnostic> {
     let mut read = document(text);
-    if !matches!(&read, Err(wrong) if is_indentation(wrong)) {
+    if !matches!(&read, Err(error) if is_indentation_error(error)) {
         return read;
     }
     let mut lines: Vec<_> = text.split('\n').map(str::to_owned).collect();
@@ -31,9 +31,9 @@ pub(super) fn read(
     if lines.iter().any(|line| line.strip_suffix('\r').unwrap_or(line).contains('\r')) {
         return read;
     }
-    let (mut moved, mut left) = (BTreeMap::new(), MAX_READ);
-    while let Err(wrong) = &read {
-        if !is_indentation(wrong) || !move_lines(&mut lines, wrong, &mut moved) {
+    let (mut moved, mut left) = (BTreeMap::new(), MAX_REPARSED_BYTES);
+    while let Err(error) = &read {
+        if !is_indentation_error(error) || !indent_lines(&mut lines, error, &mut moved) {
             break;
         }
         let text = lines.join("\n");
@@ -47,31 +47,31 @@ pub(super) fn read(
     };
     match read {
         Ok(mut node) => {
-            place_back(&mut node, &back);
+            restore_columns(&mut node, &back);
             Ok(node)
         }
-        Err(wrong) => Err(Diagnostic { column: back(wrong.at()).column, ..wrong }),
+        Err(error) => Err(Diagnostic { column: back(error.at()).column, ..error }),
     }
 }
 
 /// The parser reports this only by its message.
-fn is_indentation(wrong: &Diagnostic) -> bool {
+fn is_indentation_error(error: &Diagnostic) -> bool {
     ["invalid indentation", "invalid indentation in flow construct", "invalid indentation in quoted scalar"]
         .iter()
-        .any(|words| wrong.message.ends_with(words))
+        .any(|words| error.message.ends_with(words))
 }
 
 /// Indents the lines from the reported one to the one that closes the list, map or string. Returns false if
 /// nothing can be moved.
-fn move_lines(lines: &mut [String], wrong: &Diagnostic, moved: &mut BTreeMap<usize, usize>) -> bool {
-    let Some(before) = lines.get(..wrong.line) else { return false };
+fn indent_lines(lines: &mut [String], error: &Diagnostic, moved: &mut BTreeMap<usize, usize>) -> bool {
+    let Some(before) = lines.get(..error.line) else { return false };
     let indentation = |line: &String| line.len() - line.trim_start_matches(' ').len();
     let by = before.iter().map(indentation).max().unwrap_or(0) + 1;
-    let quote = before.last().and_then(|line| line.chars().nth(wrong.column - 1));
+    let quote = before.last().and_then(|line| line.chars().nth(error.column - 1));
     // For a quoted string, the parser names the line where the string begins.
     let (first, closing) = match quote {
-        Some(quote @ ('"' | '\'')) if wrong.message.ends_with("quoted scalar") => (wrong.line, vec![quote]),
-        _ => (wrong.line - 1, vec![']', '}']),
+        Some(quote @ ('"' | '\'')) if error.message.ends_with("quoted scalar") => (error.line, vec![quote]),
+        _ => (error.line - 1, vec![']', '}']),
     };
     let Some(within) = lines.get_mut(first..) else { return false };
     let Some(last) = within.iter().position(|line| line.contains(closing.as_slice())) else { return false };
@@ -86,14 +86,14 @@ fn move_lines(lines: &mut [String], wrong: &Diagnostic, moved: &mut BTreeMap<usi
     true
 }
 
-fn place_back(node: &mut Node, back: &impl Fn(At) -> At) {
+fn restore_columns(node: &mut Node, back: &impl Fn(At) -> At) {
     node.at = back(node.at);
     match &mut node.value {
         Value::Scalar(_) => {}
-        Value::List(items) => items.iter_mut().for_each(|item| place_back(item, back)),
+        Value::List(items) => items.iter_mut().for_each(|item| restore_columns(item, back)),
         Value::Map(entries) => entries.iter_mut().for_each(|(key, value)| {
             key.at = back(key.at);
-            place_back(value, back);
+            restore_columns(value, back);
         }),
     }
 }
@@ -112,7 +112,7 @@ mod tests {
         ] {
             let shown = |text: &str| match parse(text.as_bytes()) {
                 Ok(node) => texts(&node),
-                Err(wrong) => wrong.to_string(),
+                Err(error) => error.to_string(),
             };
             assert_eq!(shown(left), shown(right), "{left}");
         }

@@ -10,23 +10,23 @@ mod parse;
 mod scalar;
 
 pub(crate) use parse::parse;
-pub(crate) use scalar::{Plain, Scalar, number_text};
+pub(crate) use scalar::{Scalar, ScalarType, number_text};
 
-use crate::budget::{Budget, ENTRY};
+use crate::budget::{Budget, ENTRY_OVERHEAD_BYTES};
 use crate::diagnostic::At;
 
 pub(crate) const TAG_HINT: &str = "YAML reads a leading ! as a tag: put the value in quotes";
 
 /// In bytes.
 const MAX_BYTES: usize = 1024 * 1024;
-/// The same as GitHub's.
+/// Matches GitHub's value.
 const MAX_DEPTH: usize = 50;
 /// Per file.
 const MAX_VALUES: usize = 20_000;
 /// For the text of all keys and values of a file. No file without aliases reaches it.
-const TEXT: Budget = Budget::mebibytes(2);
+const TEXT_BUDGET: Budget = Budget::mebibytes(2);
 /// For the copies that are kept for aliases. A value is copied once for each anchor around it.
-const ANCHORS: Budget = Budget::mebibytes(16);
+const ANCHORS_BUDGET: Budget = Budget::mebibytes(16);
 
 /// A value and where it begins.
 #[derive(Debug, Clone, PartialEq)]
@@ -60,17 +60,17 @@ impl Node {
         }
     }
 
-    /// About the bytes that it takes.
+    /// Approximate memory use in bytes.
     pub(crate) fn size(&self) -> usize {
         let content = match &self.value {
             Value::Scalar(scalar) => scalar.text.len(),
             Value::List(items) => items.iter().map(Self::size).sum(),
             Value::Map(entries) => entries.iter().map(|(key, value)| key.text.len() + value.size()).sum(),
         };
-        ENTRY + content
+        ENTRY_OVERHEAD_BYTES + content
     }
 
     pub(crate) fn is_null(&self) -> bool {
-        matches!(&self.value, Value::Scalar(scalar) if scalar.plain == Plain::Null)
+        matches!(&self.value, Value::Scalar(scalar) if scalar.plain == ScalarType::Null)
     }
 }

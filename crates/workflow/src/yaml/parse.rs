@@ -5,10 +5,11 @@ use std::collections::HashMap;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, Span, StrInput, Tag};
 
 use super::{
-    ANCHORS, Key, MAX_BYTES, MAX_DEPTH, MAX_VALUES, Node, Plain, Scalar, TAG_HINT, TEXT, Value, indentation,
+    ANCHORS_BUDGET, Key, MAX_BYTES, MAX_DEPTH, MAX_VALUES, Node, Scalar, ScalarType, TAG_HINT, TEXT_BUDGET,
+    Value, indentation,
 };
 use crate::budget::Budget;
-use crate::diagnostic::{At, Diagnostic, cut};
+use crate::diagnostic::{At, Diagnostic, excerpt};
 
 impl From<&Marker> for At {
     fn from(marker: &Marker) -> Self {
@@ -35,11 +36,11 @@ fn document(text: &str) -> Result<Node, Diagnostic> {
         events: Parser::new_from_str(text),
         lines,
         values: 0,
-        text: TEXT,
-        anchors: ANCHORS,
+        text: TEXT_BUDGET,
+        anchors: ANCHORS_BUDGET,
         anchored: HashMap::new(),
-        last: 1,
-        looked: (At::START, 0),
+        last_line: 1,
+        last_lookup: (At::START, 0),
     };
     loop {
         let (event, at) = reader.next()?;
@@ -60,17 +61,17 @@ struct Reader<'input> {
     values: usize,
     text: Budget,
     anchors: Budget,
-    anchored: HashMap<usize, Measured>,
+    anchored: HashMap<usize, MeasuredNode>,
     /// The line where the last event ended.
-    last: usize,
+    last_line: usize,
     /// The last place that was looked up, and the bytes before it in its line. The next place is usually
     /// behind it.
-    looked: (At, usize),
+    last_lookup: (At, usize),
 }
 
 /// A node with its size, so that an alias can be refused before it is copied.
 #[derive(Clone)]
-struct Measured {
+struct MeasuredNode {
     node: Node,
     values: usize,
     /// The bytes of its keys and scalars.
@@ -82,8 +83,8 @@ impl<'input> Reader<'input> {
     fn next(&mut self) -> Result<(Event<'input>, At), Diagnostic> {
         match self.events.next_event() {
             Some(Ok((event, span))) => {
-                let at = self.place(&event, &span);
-                self.last = span.end.line();
+                let at = self.value_position(&event, &span);
+                self.last_line = span.end.line();
                 Ok((event, at))
             }
             Some(Err(error)) => {
@@ -99,11 +100,11 @@ impl<'input> Reader<'input> {
 
     /// Where a person would say that the value begins. The library reports the colon for an empty value, and
     /// the first line of content for a block scalar.
-    fn place(&mut self, event: &Event<'_>, span: &Span) -> At {
+    fn value_position(&mut self, event: &Event<'_>, span: &Span) -> At {
         let at = At::from(&span.start);
         match event {
             Event::Scalar(_, ScalarStyle::Literal | ScalarStyle::Folded, ..) => {
-                let lines = (self.last..=at.line).rev();
+                let lines = (self.last_line..=at.line).rev();
                 lines.filter_map(|line| block_header(line, self.lines.get(line - 1)?)).next().unwrap_or(at)
             }
             Event::Scalar(text, ..) if text.is_empty() && span.start == span.end => {
@@ -117,13 +118,13 @@ impl<'input> Reader<'input> {
     /// The text of a line from a place on.
     fn rest_of_line(&mut self, at: At) -> Option<&'input str> {
         let line: &'input str = self.lines.get(at.line - 1)?;
-        let (column, bytes) = match self.looked {
+        let (column, bytes) = match self.last_lookup {
             (before, bytes) if before.line == at.line && before.column <= at.column => (before.column, bytes),
             _ => (1, 0),
         };
         let rest = line.get(bytes..)?;
         let skipped: usize = rest.chars().take(at.column - column).map(char::len_utf8).sum();
-        self.looked = (at, bytes + skipped);
+        self.last_lookup = (at, bytes + skipped);
         rest.get(skipped..)
     }
 
@@ -159,7 +160,7 @@ impl<'input> Reader<'input> {
         })
     }
 
-    fn node(&mut self, event: Event<'input>, at: At, depth: usize) -> Result<Measured, Diagnostic> {
+    fn node(&mut self, event: Event<'input>, at: At, depth: usize) -> Result<MeasuredNode, Diagnostic> {
         let anchor = match &event {
             Event::Scalar(_, _, anchor, _)
             | Event::SequenceStart(anchor, _)
@@ -185,7 +186,7 @@ impl<'input> Reader<'input> {
             other => return Err(at.invalid(format!("unexpected {other:?}"))),
         };
         let (values, text) = (self.values - values_before + 1, self.text.used() - text_before);
-        let measured = Measured { node: Node { at, value }, values, text, height };
+        let measured = MeasuredNode { node: Node { at, value }, values, text, height };
         if anchor != 0 {
             self.anchors.take(measured.node.size()).map_err(|over| {
                 at.unsupported(format!(
@@ -199,7 +200,7 @@ impl<'input> Reader<'input> {
 
     /// Copies the anchored value. The copy keeps the anchor's position, because that is where errors must be
     /// fixed.
-    fn alias(&mut self, anchor: usize, at: At, depth: usize) -> Result<Measured, Diagnostic> {
+    fn alias(&mut self, anchor: usize, at: At, depth: usize) -> Result<MeasuredNode, Diagnostic> {
         let Some(measured) = self.anchored.get(&anchor) else {
             return Err(at.invalid("the alias refers to a value that contains it"));
         };
@@ -256,15 +257,15 @@ fn block_header(line: usize, text: &str) -> Option<At> {
 
 fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, at: At) -> Result<Scalar, Diagnostic> {
     let plain = match tag {
-        None if style == ScalarStyle::Plain => Plain::of(text),
-        None => Plain::Text,
+        None if style == ScalarStyle::Plain => ScalarType::infer(text),
+        None => ScalarType::Text,
         // The tag `!` alone makes the value a string.
-        Some(tag) if tag.handle.is_empty() && tag.suffix == "!" => Plain::Text,
+        Some(tag) if tag.handle.is_empty() && tag.suffix == "!" => ScalarType::Text,
         Some(tag) => {
             let name = core_name(tag).ok_or_else(|| unknown_tag(tag, at))?;
-            Plain::tagged(name, text).ok_or_else(|| {
-                let (text, At { line, column }) = (cut(text), at);
-                let of = format!("invalid for the type '{CORE}{name}'");
+            ScalarType::from_tag(name, text).ok_or_else(|| {
+                let (text, At { line, column }) = (excerpt(text), at);
+                let of = format!("invalid for the type '{CORE_TAG_PREFIX}{name}'");
                 at.invalid(format!("The value '{text}' on line {line} and column {column} is {of}"))
             })?
         }
@@ -273,13 +274,13 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, at: At) -> Result<S
 }
 
 /// The prefix of the core schema's tags.
-const CORE: &str = "tag:yaml.org,2002:";
+const CORE_TAG_PREFIX: &str = "tag:yaml.org,2002:";
 
 /// The name of a core schema tag, whether written short (`!!int`) or in full.
 fn core_name(tag: &Tag) -> Option<&str> {
     match tag.handle.as_str() {
-        CORE => Some(&tag.suffix),
-        "" => tag.suffix.strip_prefix(CORE),
+        CORE_TAG_PREFIX => Some(&tag.suffix),
+        "" => tag.suffix.strip_prefix(CORE_TAG_PREFIX),
         _ => None,
     }
 }
@@ -292,7 +293,7 @@ fn refuse_tag(tag: Option<&Tag>, own: &str, at: At) -> Result<(), Diagnostic> {
 }
 
 fn unknown_tag(tag: &Tag, at: At) -> Diagnostic {
-    let shown = cut(&tag.to_string());
+    let shown = excerpt(&tag.to_string());
     at.invalid(format!(
         "unknown tag {shown:?}. {TAG_HINT}. Allowed tags: !!str, !!int, !!float, !!bool, !!null"
     ))

@@ -4,13 +4,13 @@
 pub(crate) struct Scalar {
     /// As written, without quotes.
     pub text: String,
-    pub plain: Plain,
+    pub plain: ScalarType,
     pub has_tag: bool,
 }
 
 /// The type and value of a scalar. Quoted scalars are text.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Plain {
+pub(crate) enum ScalarType {
     Null,
     Boolean(bool),
     Number(f64),
@@ -21,17 +21,17 @@ impl Scalar {
     /// The scalar as text, for keys and strings: null is empty, and `0x10` is `16`.
     pub(crate) fn as_text(&self) -> String {
         match self.plain {
-            Plain::Null => String::new(),
-            Plain::Boolean(value) => value.to_string(),
-            Plain::Number(value) => number_text(value),
-            Plain::Text => self.text.clone(),
+            ScalarType::Null => String::new(),
+            ScalarType::Boolean(value) => value.to_string(),
+            ScalarType::Number(value) => number_text(value),
+            ScalarType::Text => self.text.clone(),
         }
     }
 }
 
-impl Plain {
+impl ScalarType {
     /// The type of an unquoted scalar without a tag.
-    pub(crate) fn of(text: &str) -> Self {
+    pub(crate) fn infer(text: &str) -> Self {
         // Most scalars begin with a letter that none of the special words begins with.
         if !text.starts_with(|c: char| "~nNtTfF.+-0123456789".contains(c)) && !text.is_empty() {
             return Self::Text;
@@ -41,7 +41,7 @@ impl Plain {
 
     /// The type of a scalar with a core schema tag. None if the text does not fit the tag, or if the tag is
     /// not for scalars.
-    pub(crate) fn tagged(tag: &str, text: &str) -> Option<Self> {
+    pub(crate) fn from_tag(tag: &str, text: &str) -> Option<Self> {
         match tag {
             "str" => Some(Self::Text),
             "null" => null(text),
@@ -53,42 +53,42 @@ impl Plain {
     }
 }
 
-fn null(text: &str) -> Option<Plain> {
-    matches!(text, "" | "~" | "null" | "Null" | "NULL").then_some(Plain::Null)
+fn null(text: &str) -> Option<ScalarType> {
+    matches!(text, "" | "~" | "null" | "Null" | "NULL").then_some(ScalarType::Null)
 }
 
-fn boolean(text: &str) -> Option<Plain> {
+fn boolean(text: &str) -> Option<ScalarType> {
     match text {
-        "true" | "True" | "TRUE" => Some(Plain::Boolean(true)),
-        "false" | "False" | "FALSE" => Some(Plain::Boolean(false)),
+        "true" | "True" | "TRUE" => Some(ScalarType::Boolean(true)),
+        "false" | "False" | "FALSE" => Some(ScalarType::Boolean(false)),
         _ => None,
     }
 }
 
-fn number(text: &str, fractions: bool) -> Option<Plain> {
+fn number(text: &str, fractions: bool) -> Option<ScalarType> {
     let radix = |digits: &str, radix: u32| {
         let step = |sum: f64, c: char| Some(sum * f64::from(radix) + f64::from(c.to_digit(radix)?));
         digits.chars().try_fold(0.0, step).filter(|_| !digits.is_empty())
     };
     if let Some(digits) = text.strip_prefix("0x") {
-        return radix(digits, 16).map(Plain::Number);
+        return radix(digits, 16).map(ScalarType::Number);
     }
     if let Some(digits) = text.strip_prefix("0o") {
-        return radix(digits, 8).map(Plain::Number);
+        return radix(digits, 8).map(ScalarType::Number);
     }
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     if fractions && matches!(unsigned, ".inf" | ".Inf" | ".INF") {
         let infinity = if text.starts_with('-') { f64::NEG_INFINITY } else { f64::INFINITY };
-        return Some(Plain::Number(infinity));
+        return Some(ScalarType::Number(infinity));
     }
     if fractions && matches!(text, ".nan" | ".NaN" | ".NAN") {
-        return Some(Plain::Number(f64::NAN));
+        return Some(ScalarType::Number(f64::NAN));
     }
     let allowed = |b: u8| b.is_ascii_digit() || (fractions && matches!(b, b'.' | b'e' | b'E' | b'+' | b'-'));
     let is_number =
         unsigned.starts_with(|c: char| c.is_ascii_digit() || c == '.') && unsigned.bytes().all(allowed);
     // For these characters, Rust and the schema accept the same numbers.
-    if is_number { text.parse().ok().map(Plain::Number) } else { None }
+    if is_number { text.parse().ok().map(ScalarType::Number) } else { None }
 }
 
 /// Formats a number with 15 significant digits, as GitHub's service does (.NET's `G15`).
@@ -125,12 +125,12 @@ mod tests {
     #[test]
     fn plain_scalars_have_the_types_of_the_core_schema() {
         for text in ["", "~", "null", "Null", "NULL"] {
-            assert_eq!(Plain::of(text), Plain::Null, "{text}");
+            assert_eq!(ScalarType::infer(text), ScalarType::Null, "{text}");
         }
         for (text, value) in
             [("true", true), ("True", true), ("TRUE", true), ("false", false), ("FALSE", false)]
         {
-            assert_eq!(Plain::of(text), Plain::Boolean(value));
+            assert_eq!(ScalarType::infer(text), ScalarType::Boolean(value));
         }
         for (text, value) in [
             ("0", 0.0),
@@ -148,9 +148,9 @@ mod tests {
             ("-.INF", f64::NEG_INFINITY),
             ("1e999", f64::INFINITY),
         ] {
-            assert_eq!(Plain::of(text), Plain::Number(value), "{text}");
+            assert_eq!(ScalarType::infer(text), ScalarType::Number(value), "{text}");
         }
-        assert!(matches!(Plain::of(".nan"), Plain::Number(n) if n.is_nan()));
+        assert!(matches!(ScalarType::infer(".nan"), ScalarType::Number(n) if n.is_nan()));
         for text in [
             "yes",
             "on",
@@ -170,21 +170,21 @@ mod tests {
             "1+1",
             "2026-01-01",
         ] {
-            assert_eq!(Plain::of(text), Plain::Text, "{text}");
+            assert_eq!(ScalarType::infer(text), ScalarType::Text, "{text}");
         }
     }
 
     #[test]
     fn a_tag_decides_and_must_fit() {
-        assert_eq!(Plain::tagged("str", "1"), Some(Plain::Text));
-        assert_eq!(Plain::tagged("int", "0x10"), Some(Plain::Number(16.0)));
-        assert_eq!(Plain::tagged("float", "1"), Some(Plain::Number(1.0)));
-        assert_eq!(Plain::tagged("bool", "FALSE"), Some(Plain::Boolean(false)));
-        assert_eq!(Plain::tagged("null", ""), Some(Plain::Null));
+        assert_eq!(ScalarType::from_tag("str", "1"), Some(ScalarType::Text));
+        assert_eq!(ScalarType::from_tag("int", "0x10"), Some(ScalarType::Number(16.0)));
+        assert_eq!(ScalarType::from_tag("float", "1"), Some(ScalarType::Number(1.0)));
+        assert_eq!(ScalarType::from_tag("bool", "FALSE"), Some(ScalarType::Boolean(false)));
+        assert_eq!(ScalarType::from_tag("null", ""), Some(ScalarType::Null));
         for (tag, text) in
             [("int", "1.5"), ("int", ".inf"), ("float", "x"), ("bool", "yes"), ("null", "x"), ("binary", "x")]
         {
-            assert_eq!(Plain::tagged(tag, text), None, "{tag} {text}");
+            assert_eq!(ScalarType::from_tag(tag, text), None, "{tag} {text}");
         }
     }
 

@@ -4,13 +4,13 @@
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// For the program of one pattern, and again for its cache.
+/// Limits the compiled size of one pattern, and separately its cache.
 const MAX_BYTES: usize = 256 * 1024;
 /// A search takes memory for each group in each state.
 const MAX_GROUPS: usize = 32;
 
 pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
-    let mut builder = RegexBuilder::new(&translated(pattern));
+    let mut builder = RegexBuilder::new(&to_rust_syntax(pattern));
     // `\w`, `\d` and `\s` are ASCII in that mode.
     let built = builder.unicode(false).size_limit(MAX_BYTES).dfa_size_limit(MAX_BYTES).build();
     if built.as_ref().is_ok_and(|regex| regex.captures_len() > MAX_GROUPS + 1) {
@@ -23,7 +23,7 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, String> {
 }
 
 /// Escapes what is plain text there and syntax here.
-fn translated(pattern: &str) -> String {
+fn to_rust_syntax(pattern: &str) -> String {
     let (mut out, mut in_class, mut chars) = (String::new(), false, pattern.chars());
     let is_set = |text: &str| [r"\w", r"\d", r"\s", r"\W", r"\D", r"\S"].contains(&text);
     while let Some(next) = chars.next() {
@@ -38,7 +38,7 @@ fn translated(pattern: &str) -> String {
             '-' if in_class && out.get(out.len().saturating_sub(2)..).is_some_and(is_set) => {
                 out.push_str(r"\-")
             }
-            '{' if !in_class && !is_count(rest) && !out.ends_with(r"\p") => out.push_str(r"\{"),
+            '{' if !in_class && !is_repetition_count(rest) && !out.ends_with(r"\p") => out.push_str(r"\{"),
             '[' | ']' => {
                 in_class = next == '[';
                 out.push(next);
@@ -50,7 +50,7 @@ fn translated(pattern: &str) -> String {
 }
 
 /// Whether the text after a brace goes on as in `{2}`, `{2,}` or `{2,5}`.
-fn is_count(rest: &str) -> bool {
+fn is_repetition_count(rest: &str) -> bool {
     rest.starts_with(|c: char| c.is_ascii_digit())
         && rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == ',').starts_with('}')
 }

@@ -10,7 +10,7 @@ use crate::graph;
 
 /// A list of steps and its progress.
 #[derive(Debug, Clone)]
-pub(super) struct Level {
+pub(super) struct StepFrame {
     pub(super) steps: Arc<[StepSpec]>,
     /// The index of the current or next step.
     pub(super) at: usize,
@@ -19,12 +19,12 @@ pub(super) struct Level {
     /// The first failure, except for steps that may fail.
     pub(super) outcome: Option<Outcome>,
     /// None for the steps of the job itself.
-    pub(super) action: Option<Action>,
+    pub(super) action: Option<CompositeAction>,
 }
 
 /// A composite action that is being run.
 #[derive(Debug, Clone)]
-pub(super) struct Action {
+pub(super) struct CompositeAction {
     /// The action's directory, as its steps see it.
     pub(super) path: String,
     /// None if the action is in the run's own repository.
@@ -41,19 +41,19 @@ pub(super) struct Action {
     /// Whether the step that uses the action may fail.
     pub(super) may_fail: bool,
     /// Whether the condition of that step also holds after a cancel.
-    pub(super) lasting: bool,
+    pub(super) runs_after_cancel: bool,
 }
 
-impl Action {
+impl CompositeAction {
     /// Milliseconds until the timeout ends. None if there is no timeout.
-    pub(super) fn left(&self, now: u64) -> Option<u64> {
+    pub(super) fn remaining_ms(&self, now: u64) -> Option<u64> {
         let left = self.ends_at.map_or(self.limit_ms, |end| end.saturating_sub(now));
         (self.limit_ms > 0).then_some(left)
     }
 }
 
-impl Level {
-    pub(super) fn new(steps: &[StepSpec], action: Option<Action>) -> Self {
+impl StepFrame {
+    pub(super) fn new(steps: &[StepSpec], action: Option<CompositeAction>) -> Self {
         Self { steps: steps.into(), at: 0, done: Vec::new(), outcome: None, action }
     }
 
@@ -63,7 +63,7 @@ impl Level {
     }
 
     /// The time is over: skips the remaining steps.
-    pub(super) fn run_out(&mut self) {
+    pub(super) fn time_out(&mut self) {
         self.outcome.get_or_insert(Outcome::TimedOut);
         self.at = self.steps.len();
     }
@@ -73,9 +73,9 @@ impl Level {
     }
 
     /// What the condition of the current step asks about.
-    pub(super) fn status(&self, cancelled: bool) -> graph::Steps {
-        let lasting = self.action.as_ref().is_some_and(|action| action.lasting);
-        graph::Steps {
+    pub(super) fn status(&self, cancelled: bool) -> graph::StepStatus {
+        let lasting = self.action.as_ref().is_some_and(|action| action.runs_after_cancel);
+        graph::StepStatus {
             failed: self.failed(),
             cancelled,
             lasting: lasting && self.outcome != Some(Outcome::Cancelled),
@@ -122,8 +122,8 @@ impl Level {
         if let Some(id) = self.steps.get(step).map(|step| step.id.clone()).filter(|id| !id.is_empty()) {
             let end = Value::object([
                 ("outputs", to_object(outputs)),
-                ("outcome", Value::text(word(outcome))),
-                ("conclusion", Value::text(word(conclusion))),
+                ("outcome", Value::text(outcome_name(outcome))),
+                ("conclusion", Value::text(outcome_name(conclusion))),
             ]);
             self.done.push((id, end));
         }
@@ -133,7 +133,7 @@ impl Level {
 
 /// The id of a step. Without one, the name that GitHub gives: the kind of step, with a number from the second
 /// one on.
-pub(super) fn called(steps: &[StepSpec], at: usize) -> String {
+pub(super) fn step_name(steps: &[StepSpec], at: usize) -> String {
     let Some(step) = steps.get(at) else { return String::new() };
     if !step.id.is_empty() {
         return step.id.clone();
@@ -165,7 +165,7 @@ fn kind(step: &StepSpec) -> String {
 }
 
 /// The word used in contexts.
-fn word(outcome: Outcome) -> &'static str {
+fn outcome_name(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Succeeded => "success",
         Outcome::Skipped => "skipped",

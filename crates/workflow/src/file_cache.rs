@@ -11,74 +11,74 @@ use sha2::{Digest, Sha256};
 
 use crate::budget::Budget;
 use crate::diagnostic::{At, Diagnostic};
-use crate::model::{ActionFile, Files, Pinned, Workflow, action};
+use crate::model::{ActionFile, Files, Pinned, Workflow, parse_action};
 use crate::read::read_all;
 use crate::remote::{Remote, directory_of};
 
-/// Each file needs a request to git.
+/// Limited because each file costs a request to git.
 const MAX_FILES: usize = 512;
-/// For all files together.
+/// Limits the total size of the files.
 const MAX_BYTES: usize = 32 * 1024 * 1024;
-/// For all files together after they are parsed. Aliases and expressions make them larger.
+/// Limits the total size of the parsed files. Aliases and expressions make them larger.
 const PARSED_MIB: usize = 64;
 
 /// The names under which a directory may have its action. The first counts.
 const ACTION_FILES: [&str; 4] = ["action.yml", "action.yaml", "Dockerfile", "dockerfile"];
 
 /// A parsed file and its errors.
-pub(crate) type Read<T> = (Option<T>, Vec<Diagnostic>);
+pub(crate) type ParseResult<T> = (Option<T>, Vec<Diagnostic>);
 
 /// The files used while one event is processed.
-pub(crate) struct Library<'a> {
+pub(crate) struct FileCache<'a> {
     files: &'a dyn Files,
-    kept: RefCell<BTreeMap<String, Option<Rc<[u8]>>>>,
+    cached: RefCell<BTreeMap<String, Option<Rc<[u8]>>>>,
     bytes: Cell<usize>,
     parsed: RefCell<Budget>,
-    workflows: RefCell<HashMap<String, Option<Rc<Read<Workflow>>>>>,
-    actions: RefCell<HashMap<String, Rc<Read<ActionFile>>>>,
+    workflows: RefCell<HashMap<String, Option<Rc<ParseResult<Workflow>>>>>,
+    actions: RefCell<HashMap<String, Rc<ParseResult<ActionFile>>>>,
     /// By repository and ref.
     pins: RefCell<HashMap<String, Pinned>>,
 }
 
 /// The directory of an action, and where its repository is. Without a source, it is the workflow's own.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct ActionLocation {
     pub(crate) source: Option<ActionSource>,
     /// Empty for the root.
     pub(crate) path: String,
 }
 
-impl Place {
-    fn below(&self, name: &str) -> String {
+impl ActionLocation {
+    fn join(&self, name: &str) -> String {
         if self.path.is_empty() { name.to_owned() } else { format!("{}/{name}", self.path) }
     }
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for ActionLocation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.source {
             None => write!(f, "./{}", self.path),
-            Some(source) => f.write_str(&key_of(source, &self.path)),
+            Some(source) => f.write_str(&remote_key(source, &self.path)),
         }
     }
 }
 
 /// Names a file or directory of another repository, as `uses` does.
-pub(crate) fn key_of(source: &ActionSource, path: &str) -> String {
+pub(crate) fn remote_key(source: &ActionSource, path: &str) -> String {
     let slash = if path.is_empty() { "" } else { "/" };
     format!("{}{slash}{path}@{}", source.repository, source.git_ref)
 }
 
 /// Why a file is not available.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Missing {
+pub(crate) enum LoadError {
     /// The repository does not have the file, or the file is too large.
-    NotThere,
+    NotFound,
     /// The limits on the number or total size of files are exceeded.
     TooMany,
 }
 
-impl Missing {
+impl LoadError {
     /// The error message for [`Self::TooMany`].
     pub(crate) fn too_many() -> String {
         format!(
@@ -89,11 +89,11 @@ impl Missing {
     }
 }
 
-impl<'a> Library<'a> {
+impl<'a> FileCache<'a> {
     pub(crate) fn new(files: &'a dyn Files) -> Self {
         Self {
             files,
-            kept: RefCell::default(),
+            cached: RefCell::default(),
             bytes: Cell::default(),
             parsed: RefCell::new(Budget::mebibytes(PARSED_MIB)),
             workflows: RefCell::default(),
@@ -102,39 +102,39 @@ impl<'a> Library<'a> {
         }
     }
 
-    fn file(&self, name: &str) -> Result<Rc<[u8]>, Missing> {
-        let Some(remote) = Remote::parse(name) else { return self.kept(name, || self.files.file(name)) };
+    fn file(&self, name: &str) -> Result<Rc<[u8]>, LoadError> {
+        let Some(remote) = Remote::parse(name) else { return self.cached(name, || self.files.file(name)) };
         match self.pin(&remote) {
-            Pinned::At(source) => self.file_of(Some(&source), &remote.path).1,
-            Pinned::Unknown | Pinned::Refused(_) => Err(Missing::NotThere),
+            Pinned::At(source) => self.repository_file(Some(&source), &remote.path).1,
+            Pinned::Unknown | Pinned::Refused(_) => Err(LoadError::NotFound),
         }
     }
 
-    fn kept(&self, name: &str, read: impl FnOnce() -> Option<Vec<u8>>) -> Result<Rc<[u8]>, Missing> {
-        if let Some(known) = self.kept.borrow().get(name) {
-            return known.clone().ok_or(Missing::NotThere);
+    fn cached(&self, name: &str, read: impl FnOnce() -> Option<Vec<u8>>) -> Result<Rc<[u8]>, LoadError> {
+        if let Some(known) = self.cached.borrow().get(name) {
+            return known.clone().ok_or(LoadError::NotFound);
         }
-        if self.kept.borrow().len() >= MAX_FILES || self.bytes.get() >= MAX_BYTES {
-            return Err(Missing::TooMany);
+        if self.cached.borrow().len() >= MAX_FILES || self.bytes.get() >= MAX_BYTES {
+            return Err(LoadError::TooMany);
         }
         let found: Option<Rc<[u8]>> = read().map(Rc::from);
         self.bytes.set(self.bytes.get() + found.as_ref().map_or(0, |bytes| bytes.len()));
-        self.kept.borrow_mut().insert(name.to_owned(), found.clone());
-        found.ok_or(Missing::NotThere)
+        self.cached.borrow_mut().insert(name.to_owned(), found.clone());
+        found.ok_or(LoadError::NotFound)
     }
 
     /// The workflow that a job's `uses` names. None if it is not available.
-    pub(crate) fn workflow(&self, uses: &str) -> Option<Rc<Read<Workflow>>> {
+    pub(crate) fn workflow(&self, uses: &str) -> Option<Rc<ParseResult<Workflow>>> {
         if let Some(known) = self.workflows.borrow().get(uses) {
             return known.clone();
         }
         let parse = |bytes: Rc<[u8]>| {
             if self.parsed.borrow().check().is_err() {
-                return (None, vec![At::START.unsupported(Missing::too_many())]);
+                return (None, vec![At::START.unsupported(LoadError::too_many())]);
             }
             let (read, complaints) = read_all(&bytes);
             self.parsed.borrow_mut().add(read.as_ref().map_or(0, |(_, template)| template.size()));
-            (read.map(|(workflow, _)| workflow), complaints.sorted())
+            (read.map(|(workflow, _)| workflow), complaints.into_errors())
         };
         let found = self.file(uses).ok().map(parse).map(Rc::new);
         self.workflows.borrow_mut().insert(uses.to_owned(), found.clone());
@@ -147,7 +147,7 @@ impl<'a> Library<'a> {
             return known.clone();
         }
         if self.pins.borrow().len() >= MAX_FILES {
-            return Pinned::Refused(Missing::too_many());
+            return Pinned::Refused(LoadError::too_many());
         }
         let found = self.files.pin(at);
         self.pins.borrow_mut().insert(place, found.clone());
@@ -155,30 +155,34 @@ impl<'a> Library<'a> {
     }
 
     /// A file of an action's repository.
-    fn file_of(&self, source: Option<&ActionSource>, path: &str) -> (String, Result<Rc<[u8]>, Missing>) {
-        let name = source.map_or_else(|| format!("./{path}"), |source| key_of(source, path));
-        let read = self.kept(&name, || match source {
+    fn repository_file(
+        &self,
+        source: Option<&ActionSource>,
+        path: &str,
+    ) -> (String, Result<Rc<[u8]>, LoadError>) {
+        let name = source.map_or_else(|| format!("./{path}"), |source| remote_key(source, path));
+        let read = self.cached(&name, || match source {
             None => self.files.file(&name),
             Some(source) => self.files.remote_file(source, path),
         });
         (name, read)
     }
 
-    fn action(&self, name: &str, bytes: &[u8]) -> Result<Rc<Read<ActionFile>>, Missing> {
+    fn action(&self, name: &str, bytes: &[u8]) -> Result<Rc<ParseResult<ActionFile>>, LoadError> {
         if let Some(known) = self.actions.borrow().get(name) {
             return Ok(Rc::clone(known));
         }
-        self.parsed.borrow().check().map_err(|_| Missing::TooMany)?;
-        let (read, complaints) = action(bytes);
+        self.parsed.borrow().check().map_err(|_| LoadError::TooMany)?;
+        let (read, complaints) = parse_action(bytes);
         self.parsed.borrow_mut().add(read.as_ref().map_or(0, |(_, template)| template.size()));
-        let read = Rc::new((read.map(|(action, _)| action), complaints.sorted()));
+        let read = Rc::new((read.map(|(action, _)| action), complaints.into_errors()));
         self.actions.borrow_mut().insert(name.to_owned(), Rc::clone(&read));
         Ok(read)
     }
 }
 
 /// Converts `$/path` to `./path`, so that a file has only one name in the cache.
-fn one_name(uses: &str) -> Cow<'_, str> {
+fn canonical_name(uses: &str) -> Cow<'_, str> {
     match uses.strip_prefix("$/") {
         Some(path) => format!("./{path}").into(),
         None => uses.into(),
@@ -187,35 +191,35 @@ fn one_name(uses: &str) -> Cow<'_, str> {
 
 /// The name of a workflow for a caller of any repository. `around` is the source of the workflow that says
 /// `uses`; None if that is in the run's own repository.
-pub(crate) fn seen_from<'a>(uses: &'a str, around: Option<&ActionSource>) -> Cow<'a, str> {
+pub(crate) fn qualify_uses<'a>(uses: &'a str, around: Option<&ActionSource>) -> Cow<'a, str> {
     let path = around.and_then(|source| Some((source, directory_of(uses)?)));
-    path.map_or_else(|| uses.into(), |(source, path)| key_of(source, &path).into())
+    path.map_or_else(|| uses.into(), |(source, path)| remote_key(source, &path).into())
 }
 
 /// Records which files one workflow uses. They are stored with jobs that are decided later, which need them
 /// again.
-pub(crate) struct Used<'a> {
-    library: &'a Library<'a>,
+pub(crate) struct FileTracker<'a> {
+    cache: &'a FileCache<'a>,
     names: RefCell<BTreeSet<String>>,
     pins: RefCell<BTreeMap<String, ActionSource>>,
 }
 
-impl<'a> Used<'a> {
-    pub(crate) fn new(library: &'a Library<'a>) -> Self {
-        Self { library, names: RefCell::default(), pins: RefCell::default() }
+impl<'a> FileTracker<'a> {
+    pub(crate) fn new(cache: &'a FileCache<'a>) -> Self {
+        Self { cache, names: RefCell::default(), pins: RefCell::default() }
     }
 
-    /// Records files anew, of the same library.
-    pub(crate) fn anew(&self) -> Self {
-        Self::new(self.library)
+    /// An empty tracker over the same cache.
+    pub(crate) fn fresh(&self) -> Self {
+        Self::new(self.cache)
     }
 
     /// Also counts the actions of `other` as used.
-    pub(crate) fn add_pins_of(&self, other: &Self) {
+    pub(crate) fn merge_pins(&self, other: &Self) {
         self.pins.borrow_mut().extend(other.pins.borrow().clone());
     }
 
-    fn noted<T>(&self, name: &str, found: Option<T>) -> Option<T> {
+    fn record_if_found<T>(&self, name: &str, found: Option<T>) -> Option<T> {
         if found.is_some() {
             self.names.borrow_mut().insert(name.to_owned());
         }
@@ -223,19 +227,19 @@ impl<'a> Used<'a> {
     }
 
     pub(crate) fn file(&self, name: &str) -> Option<Rc<[u8]>> {
-        let name = one_name(name);
-        self.source_of(&name);
-        self.noted(&name, self.library.file(&name).ok())
+        let name = canonical_name(name);
+        self.resolve_source(&name);
+        self.record_if_found(&name, self.cache.file(&name).ok())
     }
 
-    pub(crate) fn workflow(&self, uses: &str) -> Option<Rc<Read<Workflow>>> {
-        let uses = one_name(uses);
-        self.source_of(&uses);
-        self.noted(&uses, self.library.workflow(&uses))
+    pub(crate) fn workflow(&self, uses: &str) -> Option<Rc<ParseResult<Workflow>>> {
+        let uses = canonical_name(uses);
+        self.resolve_source(&uses);
+        self.record_if_found(&uses, self.cache.workflow(&uses))
     }
 
     /// Where a workflow is, if it is in another repository.
-    pub(crate) fn source_of(&self, uses: &str) -> Option<ActionSource> {
+    pub(crate) fn resolve_source(&self, uses: &str) -> Option<ActionSource> {
         match self.pin(&Remote::parse(uses)?) {
             Pinned::At(source) => Some(source),
             Pinned::Unknown | Pinned::Refused(_) => None,
@@ -244,7 +248,7 @@ impl<'a> Used<'a> {
 
     /// Finds the commit of an action or a workflow in another repository.
     pub(crate) fn pin(&self, at: &Remote) -> Pinned {
-        let found = self.library.pin(at);
+        let found = self.cache.pin(at);
         if let Pinned::At(source) = &found {
             self.pins.borrow_mut().insert(at.place(), source.clone());
         }
@@ -252,34 +256,37 @@ impl<'a> Used<'a> {
     }
 
     pub(crate) fn prefers_javascript(&self, at: &Remote) -> bool {
-        self.library.files.prefers_javascript(at)
+        self.cache.files.prefers_javascript(at)
     }
 
     /// The action in a directory, with the name of its file.
-    pub(crate) fn action(&self, place: &Place) -> Result<(String, Rc<Read<ActionFile>>), Missing> {
+    pub(crate) fn action(
+        &self,
+        place: &ActionLocation,
+    ) -> Result<(String, Rc<ParseResult<ActionFile>>), LoadError> {
         for name in ACTION_FILES {
-            let path = place.below(name);
-            let (file, read) = self.library.file_of(place.source.as_ref(), &path);
+            let path = place.join(name);
+            let (file, read) = self.cache.repository_file(place.source.as_ref(), &path);
             match read {
                 Ok(bytes) => {
                     self.names.borrow_mut().insert(file.clone());
                     let read = match name.starts_with("action") {
-                        true => self.library.action(&file, &bytes)?,
-                        false => Rc::new((Some(ActionFile::of_dockerfile(name)), Vec::new())),
+                        true => self.cache.action(&file, &bytes)?,
+                        false => Rc::new((Some(ActionFile::from_dockerfile(name)), Vec::new())),
                     };
                     return Ok((file.trim_start_matches("./").to_owned(), read));
                 }
-                Err(Missing::NotThere) => {}
-                Err(Missing::TooMany) => return Err(Missing::TooMany),
+                Err(LoadError::NotFound) => {}
+                Err(LoadError::TooMany) => return Err(LoadError::TooMany),
             }
         }
-        Err(Missing::NotThere)
+        Err(LoadError::NotFound)
     }
 
     /// Tells whether the file of an action has changed, without parsing it. None if there is none.
-    pub(crate) fn digest(&self, place: &Place) -> Option<[u8; 32]> {
+    pub(crate) fn digest(&self, place: &ActionLocation) -> Option<[u8; 32]> {
         ACTION_FILES.into_iter().find_map(|name| {
-            let bytes = self.library.file_of(place.source.as_ref(), &place.below(name)).1.ok()?;
+            let bytes = self.cache.repository_file(place.source.as_ref(), &place.join(name)).1.ok()?;
             Some(Sha256::new_with_prefix(name).chain_update(bytes).finalize().into())
         })
     }
@@ -295,18 +302,18 @@ impl<'a> Used<'a> {
 
     /// Names and contents of the files used so far. Of an action in another repository, there is also an entry
     /// with its URL and commit ([`read_pin`]).
-    pub(crate) fn all(&self) -> Vec<(String, String)> {
+    pub(crate) fn stored_entries(&self) -> Vec<(String, String)> {
         let pins = self.pins.borrow();
         let pins = pins.iter().map(|(place, of)| (place.clone(), format!("{} {}", of.clone_url, of.commit)));
         let text = |name: &String| {
-            let bytes = self.library.file(name).ok()?;
+            let bytes = self.cache.file(name).ok()?;
             Some((name.clone(), String::from_utf8_lossy(&bytes).into_owned()))
         };
         pins.chain(self.names.borrow().iter().filter_map(text)).collect()
     }
 }
 
-/// Reads an entry of [`Used::all`] with the URL and commit of an action.
+/// Reads an entry of [`FileTracker::stored_entries`] with the URL and commit of an action.
 pub(crate) fn read_pin(at: &Remote, text: &str) -> Option<ActionSource> {
     let (clone_url, commit) = text.split_once(' ')?;
     Some(ActionSource {

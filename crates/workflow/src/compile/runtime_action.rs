@@ -2,16 +2,16 @@
 
 use domain::{Action, LateAction, Variables};
 
-use super::uses::{Unfolding, published, unfold};
-use crate::complaints::Complaints;
+use super::uses::{ActionInliner, compile_published_action, inline_action};
 use crate::diagnostic::At;
-use crate::library::{Library, Place, Used};
+use crate::diagnostic_list::Diagnostics;
+use crate::file_cache::{ActionLocation, FileCache, FileTracker};
 use crate::model::{Files, Located};
 
 /// The `digest` of [`LateAction::InWorkspace`] for the action that `files` has at this path. Parses nothing.
 #[must_use]
 pub fn digest_of_action(path: &str, files: &dyn Files) -> Option<[u8; 32]> {
-    Used::new(&Library::new(files)).digest(&Place { source: None, path: path.to_owned() })
+    FileTracker::new(&FileCache::new(files)).digest(&ActionLocation { source: None, path: path.to_owned() })
 }
 
 /// Reads an action. `files` has the workspace in place of a commit, and `inputs` are those of the built-in action,
@@ -20,18 +20,20 @@ pub fn digest_of_action(path: &str, files: &dyn Files) -> Option<[u8; 32]> {
 /// # Errors
 /// The first thing that is wrong with the action, or with one that it uses.
 pub fn late_action(late: &LateAction, inputs: &Variables, files: &dyn Files) -> Result<Action, String> {
-    let library = Library::new(files);
-    let used = Used::new(&library);
-    let (mut unfolding, mut c) = (Unfolding::new(&used, None), Complaints::default());
+    let cache = FileCache::new(files);
+    let used = FileTracker::new(&cache);
+    let (mut inliner, mut diags) = (ActionInliner::new(&used, None), Diagnostics::default());
     let located = |value: &String| Located { at: At::START, value: value.clone() };
     let action = match late {
         LateAction::InWorkspace { path, with, .. } => {
-            let place = Place { source: None, path: path.clone() };
-            unfold(place, &located(path), with.clone(), &mut unfolding, &mut c)
+            let place = ActionLocation { source: None, path: path.clone() };
+            inline_action(place, &located(path), with.clone(), &mut inliner, &mut diags)
         }
-        LateAction::Published { uses } => published(&located(uses), inputs.clone(), &mut unfolding, &mut c),
+        LateAction::Published { uses } => {
+            compile_published_action(&located(uses), inputs.clone(), &mut inliner, &mut diags)
+        }
     };
-    match c.sorted().into_iter().next() {
+    match diags.into_errors().into_iter().next() {
         Some(first) => Err(first.message),
         None => action.ok_or_else(|| "cannot read the action".to_owned()),
     }

@@ -5,11 +5,11 @@ use domain::{Action, LateAction, Level, StepSpec, Variables};
 use super::Course;
 use super::evaluate::Evaluator;
 use super::order::{Found, Wanted};
-use super::prepare::inputs_of;
+use super::prepare::evaluate_built_in_inputs;
 use crate::built_in;
 use crate::expression::Value;
 
-pub(super) enum Resolved {
+pub(super) enum ActionResolution {
     Unknown(Wanted),
     /// None if the step's own action runs.
     Known(Option<Action>),
@@ -18,31 +18,37 @@ pub(super) enum Resolved {
 impl Course {
     /// Answers [`super::Next::Read`].
     pub fn read(&mut self, step: Vec<usize>, found: Found) {
-        self.found = Some((step, found));
+        self.lookup_result = Some((step, found));
     }
 
-    pub(super) fn resolve(&mut self, step: &StepSpec, e: &Evaluator<'_>) -> Result<Resolved, String> {
-        let Some(late) = step.late.as_deref() else { return Ok(Resolved::Known(None)) };
+    pub(super) fn resolve(&mut self, step: &StepSpec, e: &Evaluator<'_>) -> Result<ActionResolution, String> {
+        let Some(late) = step.late.as_deref() else { return Ok(ActionResolution::Known(None)) };
         let (mut lack, mut inputs) = ("", &Variables::new());
         if let Action::Native { what, with, .. } = &step.action {
             let github = e.contexts.get("github").unwrap_or(&Value::Null);
-            let Some(found) = built_in::shortfall(*what, &inputs_of(*what, with, e)?, github) else {
-                return Ok(Resolved::Known(None));
+            let Some(found) =
+                built_in::unsupported_feature(*what, &evaluate_built_in_inputs(*what, with, e)?, github)
+            else {
+                return Ok(ActionResolution::Known(None));
             };
             (lack, inputs) = (found, with);
         }
         let (path, index) = (self.path(), self.index());
-        // A cancel may have made the course skip the step that an answer is for.
-        let Some((_, found)) = self.found.take().filter(|(of, _)| *of == path) else {
-            return Ok(Resolved::Unknown(Wanted { step: path, late: late.clone(), inputs: inputs.clone() }));
+        // A cancel may have made the sequencer skip the step that an answer is for.
+        let Some((_, found)) = self.lookup_result.take().filter(|(of, _)| *of == path) else {
+            return Ok(ActionResolution::Unknown(Wanted {
+                step: path,
+                late: late.clone(),
+                inputs: inputs.clone(),
+            }));
         };
         let warning = match (found, late) {
             (Found::Other(action), LateAction::Published { uses }) => {
                 self.begin(index);
-                self.say(index, &format!("the built-in action cannot {lack}, so {uses} itself runs"));
-                return Ok(Resolved::Known(Some(*action)));
+                self.log_message(index, &format!("the built-in action cannot {lack}, so {uses} itself runs"));
+                return Ok(ActionResolution::Known(Some(*action)));
             }
-            (Found::Other(action), _) => return Ok(Resolved::Known(Some(*action))),
+            (Found::Other(action), _) => return Ok(ActionResolution::Known(Some(*action))),
             (Found::Unusable(why), LateAction::Published { .. }) => {
                 let why = format!("the built-in action cannot {lack}, and {why}");
                 // It would take the repository of that name from the run's own forge.
@@ -58,16 +64,16 @@ impl Course {
                     e.place
                 ));
             }
-            // Release 0.2 has run such steps.
+            // Only a warning, because release 0.2 ran such steps.
             (Found::Absent, LateAction::InWorkspace { path, .. }) => format!(
                 "the workspace has no action.yml in {path:?}, so that of the commit is used; on GitHub, this step fails \
                  unless actions/checkout comes first"
             ),
-            (Found::Unchanged | Found::Absent, _) => return Ok(Resolved::Known(None)),
+            (Found::Unchanged | Found::Absent, _) => return Ok(ActionResolution::Known(None)),
         };
         self.begin(index);
-        self.say(index, &warning);
-        self.annotations.note(index, Level::Warning, warning);
-        Ok(Resolved::Known(None))
+        self.log_message(index, &warning);
+        self.annotations.add_message(index, Level::Warning, warning);
+        Ok(ActionResolution::Known(None))
     }
 }

@@ -7,16 +7,16 @@ pub(crate) mod activity;
 
 use serde::Deserialize;
 
-use crate::body::Read;
+use crate::body::ParsedBody;
 use crate::error::malformed;
-use crate::event::{ChangedPaths, Commit, Event, Person, Push, Repository, labels};
+use crate::event::{ChangedPaths, Commit, Event, Person, Push, Repository, limit_labels};
 use crate::json::{self, Flag, List, Number, Object, Paths, Text};
 use crate::refs::{self, CommitId};
-use crate::{Rejected, What};
+use crate::{ParsedEvent, Rejected};
 
 #[derive(Debug, Default, Clone, Deserialize)]
 #[serde(default)]
-pub(crate) struct HubRepository {
+pub(crate) struct GitHubRepository {
     pub full_name: Text,
     name: Text,
     owner: Object<User>,
@@ -37,7 +37,7 @@ pub(crate) struct User {
 
 #[derive(Debug, Default, Clone, Deserialize)]
 #[serde(default)]
-pub(crate) struct HubCommit {
+pub(crate) struct GitHubCommit {
     pub id: Text,
     message: Text,
     author: Object<User>,
@@ -53,21 +53,21 @@ pub(crate) struct Label {
 }
 
 pub(crate) fn label_names(list: List<Object<Label>>) -> Vec<String> {
-    labels(list.items.into_iter().filter_map(|label| Some(label.0?.name)))
+    limit_labels(list.items.into_iter().filter_map(|label| Some(label.0?.name)))
 }
 
 /// The fields that every payload has.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Envelope {
-    pub repository: Object<HubRepository>,
+    pub repository: Object<GitHubRepository>,
     pub sender: Object<User>,
     pub pusher: Object<User>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct HubPush {
+pub(crate) struct GitHubPush {
     #[serde(rename = "ref")]
     git_ref: Text,
     before: Text,
@@ -75,23 +75,23 @@ pub(crate) struct HubPush {
     deleted: Flag,
     created: Flag,
     forced: Flag,
-    head_commit: Object<HubCommit>,
-    pub commits: List<Object<HubCommit>>,
+    head_commit: Object<GitHubCommit>,
+    pub commits: List<Object<GitHubCommit>>,
     pub total_commits: Number,
 }
 
 /// A ref that was created or deleted.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct HubRef {
+struct GitHubRef {
     #[serde(rename = "ref")]
     name: Text,
     ref_type: Text,
     sha: Text,
 }
 
-impl From<HubRepository> for Repository {
-    fn from(repository: HubRepository) -> Self {
+impl From<GitHubRepository> for Repository {
+    fn from(repository: GitHubRepository) -> Self {
         // Some events of GitHub have no full name.
         let owner = repository.owner.or_empty().login;
         let parts =
@@ -112,14 +112,14 @@ impl From<User> for Person {
     }
 }
 
-impl From<HubCommit> for Commit {
-    fn from(commit: HubCommit) -> Self {
+impl From<GitHubCommit> for Commit {
+    fn from(commit: GitHubCommit) -> Self {
         Self::new(&commit.message, commit.author.or_empty().into())
     }
 }
 
 /// Adds the repository and the sender to the events of a payload.
-pub(crate) fn read(json: &[u8], what: Vec<What>) -> Result<Read, Rejected> {
+pub(crate) fn parse_envelope(json: &[u8], parsed: Vec<ParsedEvent>) -> Result<ParsedBody, Rejected> {
     let envelope: Envelope = json::read(json)?;
     let mut sender = Person::from(envelope.sender.or_empty());
     if sender.shown().is_empty() {
@@ -127,62 +127,67 @@ pub(crate) fn read(json: &[u8], what: Vec<What>) -> Result<Read, Rejected> {
         let pusher = Person::from(envelope.pusher.or_empty());
         sender = Person { login: pusher.shown().to_owned(), name: pusher.name };
     }
-    Ok(Read { repository: envelope.repository.or_empty().into(), sender, what })
+    Ok(ParsedBody { repository: envelope.repository.or_empty().into(), sender, events: parsed })
 }
 
 /// Reads a push. `whole` tells whether the listed commits are complete.
-pub(crate) fn push(json: &[u8], whole: impl FnOnce(&HubPush) -> bool) -> Result<What, Rejected> {
-    let body: HubPush = json::read(json)?;
+pub(crate) fn parse_push(
+    json: &[u8],
+    whole: impl FnOnce(&GitHubPush) -> bool,
+) -> Result<ParsedEvent, Rejected> {
+    let body: GitHubPush = json::read(json)?;
     if body.git_ref.is_empty() {
         return Err(malformed("ref is missing, expected refs/heads/... or refs/tags/..."));
     }
     if body.deleted.0 == Some(true) {
-        let gone = refs::moved(&body.git_ref, &body.before, &"0".repeat(40))?;
-        return Ok(gone.map_or_else(|what| what, |push| What::Event(Event::Push(push))));
+        let gone = refs::parse_ref_update(&body.git_ref, &body.before, &"0".repeat(40))?;
+        return Ok(gone.map_or_else(|parsed| parsed, |push| ParsedEvent::Event(Event::Push(push))));
     }
-    let push = match refs::moved(&body.git_ref, &body.before, &body.after)? {
+    let push = match refs::parse_ref_update(&body.git_ref, &body.before, &body.after)? {
         Ok(push) => push,
         Err(other) => return Ok(other),
     };
     let whole = whole(&body);
-    Ok(What::Event(Event::Push(filled(push, body, whole))))
+    Ok(ParsedEvent::Event(Event::Push(add_commits(push, body, whole))))
 }
 
-fn filled(mut push: Push, body: HubPush, whole: bool) -> Push {
+fn add_commits(mut push: Push, body: GitHubPush, whole: bool) -> Push {
     push.created |= body.created.0 == Some(true);
     push.forced = body.forced.0;
-    let cut = body.commits.cut;
-    let commits: Vec<HubCommit> = body.commits.items.into_iter().filter_map(|commit| commit.0).collect();
+    let cut = body.commits.is_truncated;
+    let commits: Vec<GitHubCommit> = body.commits.items.into_iter().filter_map(|commit| commit.0).collect();
     let listed = || commits.iter().find(|commit| commit.id.eq_ignore_ascii_case(&push.after)).cloned();
     let head = body.head_commit.0.or_else(listed);
     // For an annotated tag, `after` is the id of the tag object, and `head` is the commit behind it.
     if push.git_ref.starts_with("refs/tags/")
-        && let Some(CommitId::Id(commit)) = head.as_ref().map(|head| CommitId::read(&head.id))
+        && let Some(CommitId::Id(commit)) = head.as_ref().map(|head| CommitId::parse(&head.id))
     {
         push.commit = commit;
     }
     push.head = head.map(Commit::from);
-    push.changed = changed(&commits, whole && !cut);
+    push.changed = changed_paths(&commits, whole && !cut);
     push
 }
 
-fn changed(commits: &[HubCommit], whole: bool) -> ChangedPaths {
+fn changed_paths(commits: &[GitHubCommit], whole: bool) -> ChangedPaths {
     let lists = commits.iter().flat_map(|commit| [&commit.added, &commit.removed, &commit.modified]);
     // Without listed commits the paths are unknown: a new ref at an existing commit lists none.
     ChangedPaths::new(lists, whole && !commits.is_empty())
 }
 
-/// Reads the creation of a ref.
-pub(crate) fn created(json: &[u8]) -> Result<What, Rejected> {
-    Ok(change(json)?.map_or_else(|what| what, |change| What::Event(Event::Created(change))))
+pub(crate) fn parse_create(json: &[u8]) -> Result<ParsedEvent, Rejected> {
+    Ok(parse_ref_change(json)?
+        .map_or_else(|parsed| parsed, |change| ParsedEvent::Event(Event::Created(change))))
 }
 
-/// Reads the deletion of a ref.
-pub(crate) fn deleted(json: &[u8]) -> Result<What, Rejected> {
-    Ok(change(json)?.map_or_else(|what| what, |change| What::Event(Event::Deleted(change))))
+pub(crate) fn parse_delete(json: &[u8]) -> Result<ParsedEvent, Rejected> {
+    Ok(parse_ref_change(json)?
+        .map_or_else(|parsed| parsed, |change| ParsedEvent::Event(Event::Deleted(change))))
 }
 
-pub(crate) fn change(json: &[u8]) -> Result<Result<crate::event::RefChange, What>, Rejected> {
-    let body: HubRef = json::read(json)?;
-    refs::change(&body.ref_type, &body.name, &body.sha)
+pub(crate) fn parse_ref_change(
+    json: &[u8],
+) -> Result<Result<crate::event::RefChange, ParsedEvent>, Rejected> {
+    let body: GitHubRef = json::read(json)?;
+    refs::parse_ref_change(&body.ref_type, &body.name, &body.sha)
 }

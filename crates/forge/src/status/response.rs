@@ -5,13 +5,13 @@ use std::time::Duration;
 use common::retry_after;
 use common::text::one_line;
 
-use crate::body::shown;
+use crate::body::excerpt;
 use crate::{Forge, Headers};
 
 /// The longest accepted wait, in seconds. No forge has a rate limit window of more than an hour.
-const LONGEST_WAIT: u64 = 3600;
+const MAX_WAIT_SECONDS: u64 = 3600;
 /// The wait after a rate limit without a given time, in seconds. GitHub asks for at least a minute.
-const USUAL_WAIT: u64 = 60;
+const DEFAULT_WAIT_SECONDS: u64 = 60;
 
 /// What to do after an answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,28 +34,28 @@ pub enum Next {
 /// since 1970. Pass 503 when there was no answer.
 #[must_use]
 pub fn next(forge: Forge, code: u16, headers: &dyn Headers, body: &[u8], now: u64) -> Next {
-    let said = String::from_utf8_lossy(&body[..body.len().min(1000)]);
+    let body_text = String::from_utf8_lossy(&body[..body.len().min(1000)]);
     let never = |what: &str| Next::Never {
-        why: format!("{code} from {}: {what}: {}", forge.as_str(), shown(&one_line(&said))),
+        why: format!("{code} from {}: {what}: {}", forge.as_str(), excerpt(&one_line(&body_text))),
     };
-    let wait = wait(headers, now);
+    let wait = requested_wait(headers, now);
     match code {
         200..=299 => Next::Done,
         // The status is already in this state or a later one. GitLab refuses to go back to an earlier state.
-        400 if forge == Forge::GitLab && said.contains("Cannot transition status") => Next::Done,
+        400 if forge == Forge::GitLab && body_text.contains("Cannot transition status") => Next::Done,
         300..=399 => never("the API or the repository has moved; correct its URL or name"),
         // GitHub also reports rate limits as 403, some of them without a header.
-        403 if wait.is_some() || said.to_ascii_lowercase().contains("rate limit") => {
-            Next::Again { after_seconds: wait.unwrap_or(USUAL_WAIT) }
+        403 if wait.is_some() || body_text.to_ascii_lowercase().contains("rate limit") => {
+            Next::Again { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) }
         }
-        429 => Next::Again { after_seconds: wait.unwrap_or(USUAL_WAIT) },
+        429 => Next::Again { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) },
         401 => never("the token was not accepted"),
         403 => never("the token may not set statuses"),
         404 => never("repository or commit not found, or the token may not see it"),
         // Gitea reports a missing commit only this way. Most installations hide the text, so their answers
         // are treated as temporary.
         500 if matches!(forge, Forge::Gitea | Forge::Forgejo)
-            && said.contains("object does not exist [id: ") =>
+            && body_text.contains("object does not exist [id: ") =>
         {
             never("the forge does not have the commit")
         }
@@ -66,17 +66,17 @@ pub fn next(forge: Forge, code: u16, headers: &dyn Headers, body: &[u8], now: u6
 }
 
 /// How long the forge asks to wait, in seconds.
-fn wait(headers: &dyn Headers, now: u64) -> Option<u64> {
+fn requested_wait(headers: &dyn Headers, now: u64) -> Option<u64> {
     let asked =
         headers.get("retry-after").and_then(|text| retry_after::parse(text, Duration::from_secs(now)));
     asked
         .map(|wait| wait.as_secs())
-        .or_else(|| used_up(headers, now))
-        .map(|seconds| seconds.min(LONGEST_WAIT))
+        .or_else(|| seconds_until_rate_limit_reset(headers, now))
+        .map(|seconds| seconds.min(MAX_WAIT_SECONDS))
 }
 
 /// The seconds until a used-up rate limit is reset. Knows the headers of GitHub and GitLab.
-fn used_up(headers: &dyn Headers, now: u64) -> Option<u64> {
+fn seconds_until_rate_limit_reset(headers: &dyn Headers, now: u64) -> Option<u64> {
     [("x-ratelimit-remaining", "x-ratelimit-reset"), ("ratelimit-remaining", "ratelimit-reset")]
         .into_iter()
         .filter(|(left, _)| headers.get(left).is_some_and(|left| left.trim() == "0"))

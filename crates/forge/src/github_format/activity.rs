@@ -9,12 +9,12 @@ use domain::EventKind;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::activity::{Activity, Place};
-use crate::body::{no_run, not_asked_for};
+use crate::activity::{Activity, BuildTarget};
+use crate::body::{no_run, unsupported_event};
 use crate::event::RefKind;
 use crate::json::{self, Flag, Object, Text};
 use crate::refs::{self, CommitId};
-use crate::{Rejected, What};
+use crate::{ParsedEvent, Rejected};
 
 /// The events, and the field of the payload that each is about.
 const EVENTS: [(EventKind, &str); 23] = [
@@ -43,13 +43,13 @@ const EVENTS: [(EventKind, &str); 23] = [
     (EventKind::ProjectColumn, "project_column"),
 ];
 
-/// How the names of Troupe's own commit statuses begin.
-const OWN_STATUS: &str = "troupe / ";
+/// The name prefix of Troupe's own commit statuses.
+const OWN_STATUS_PREFIX: &str = "troupe / ";
 
 /// The fields of all objects that an event may be about.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct About {
+struct Subject {
     title: Text,
     name: Text,
     #[serde(rename = "ref")]
@@ -73,25 +73,25 @@ struct App {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Texts {
+struct TopLevelFields {
     action: Text,
     context: Text,
 }
 
-type Body = BTreeMap<String, Object<About>>;
+type Body = BTreeMap<String, Object<Subject>>;
 
 /// Reads an event by GitHub's name.
-pub(crate) fn read(event: &str, json: &[u8]) -> Result<What, Rejected> {
+pub(crate) fn parse_event(event: &str, json: &[u8]) -> Result<ParsedEvent, Rejected> {
     let Some((kind, field)) = EVENTS.iter().find(|(kind, _)| kind.as_str() == event) else {
-        return Ok(not_asked_for(event));
+        return Ok(unsupported_event(event));
     };
-    let (texts, body): (Texts, Body) = (json::read(json)?, json::read(json)?);
-    let action = action(*kind, &texts.action);
+    let (texts, body): (TopLevelFields, Body) = (json::read(json)?, json::read(json)?);
+    let action = normalize_action(*kind, &texts.action);
     let get = |name: &str| body.get(name).and_then(|one| one.0.as_ref());
     let Some(about) = get(field) else {
         return Ok(no_run(format!("event {event:?} does not contain its {field}")));
     };
-    if let Some(why) = starts_nothing(*kind, action, &texts, about) {
+    if let Some(why) = reason_to_ignore(*kind, action, &texts, about) {
         return Ok(no_run(format!("event {event:?}: {why}")));
     }
     let titled = get("issue").or_else(|| get("discussion")).unwrap_or(about);
@@ -99,17 +99,17 @@ pub(crate) fn read(event: &str, json: &[u8]) -> Result<What, Rejected> {
     let title = if *field == "repository" { &texts.context } else { title.unwrap_or(&titled.title) };
     let activity = Activity::new(*kind, action, title);
     match kind {
-        EventKind::Release => released(activity, &about.tag_name),
-        EventKind::MergeGroup => merged(activity, about),
+        EventKind::Release => target_release_tag(activity, &about.tag_name),
+        EventKind::MergeGroup => target_merge_group(activity, about),
         EventKind::Deployment | EventKind::DeploymentStatus => {
-            Ok(deployed(activity, get("deployment").unwrap_or(about)))
+            Ok(target_deployment(activity, get("deployment").unwrap_or(about)))
         }
-        _ => Ok(activity.into_what()),
+        _ => Ok(activity.into_parsed()),
     }
 }
 
 /// GitHub's name of an action. Gitea, Forgejo and Gogs have others for some.
-fn action(kind: EventKind, name: &str) -> &str {
+fn normalize_action(kind: EventKind, name: &str) -> &str {
     match (kind, name) {
         (EventKind::Issues, "label_updated") => "labeled",
         (EventKind::Issues, "label_cleared") => "unlabeled",
@@ -118,11 +118,18 @@ fn action(kind: EventKind, name: &str) -> &str {
     }
 }
 
-/// Why no workflow runs for an event, by GitHub's rules and to prevent that runs cause each other for ever.
-fn starts_nothing(kind: EventKind, action: &str, texts: &Texts, about: &About) -> Option<&'static str> {
+/// Why an event starts no workflow. Follows GitHub's rules, and keeps runs from triggering each other endlessly.
+fn reason_to_ignore(
+    kind: EventKind,
+    action: &str,
+    texts: &TopLevelFields,
+    about: &Subject,
+) -> Option<&'static str> {
     let is_of_actions = about.app.0.as_ref().is_some_and(|app| &*app.slug == "github-actions");
     match kind {
-        EventKind::Status if texts.context.starts_with(OWN_STATUS) => Some("the status is Troupe's own"),
+        EventKind::Status if texts.context.starts_with(OWN_STATUS_PREFIX) => {
+            Some("the status is Troupe's own")
+        }
         EventKind::CheckRun | EventKind::CheckSuite if is_of_actions => {
             Some("the check belongs to GitHub Actions")
         }
@@ -138,33 +145,36 @@ fn starts_nothing(kind: EventKind, action: &str, texts: &Texts, about: &About) -
     }
 }
 
-/// Places a release at its tag.
-pub(crate) fn released(activity: Activity, tag: &str) -> Result<What, Rejected> {
+/// Makes a release build its tag.
+pub(crate) fn target_release_tag(activity: Activity, tag: &str) -> Result<ParsedEvent, Rejected> {
     if tag.is_empty() {
         return Ok(no_run("the release has no tag"));
     }
-    let git_ref = refs::full(RefKind::Tag, tag)?;
-    Ok(activity.at(Place::Ref { git_ref, commit: String::new() }).into_what())
+    let git_ref = refs::full_ref(RefKind::Tag, tag)?;
+    Ok(activity.with_target(BuildTarget::Ref { git_ref, commit: String::new() }).into_parsed())
 }
 
-fn merged(activity: Activity, group: &About) -> Result<What, Rejected> {
-    let push = match refs::moved(&group.head_ref, "", &group.head_sha)? {
+fn target_merge_group(activity: Activity, group: &Subject) -> Result<ParsedEvent, Rejected> {
+    let push = match refs::parse_ref_update(&group.head_ref, "", &group.head_sha)? {
         Ok(push) => push,
         Err(other) => return Ok(other),
     };
     // Filters need the target branch, even if the payload is too large to be kept.
     let details = json!({ "merge_group": { "head_ref": push.git_ref, "head_sha": push.commit, "base_ref": &*group.base_ref } });
-    Ok(activity.with(details).at(Place::Ref { git_ref: push.git_ref, commit: push.commit }).into_what())
+    Ok(activity
+        .with_details(details)
+        .with_target(BuildTarget::Ref { git_ref: push.git_ref, commit: push.commit })
+        .into_parsed())
 }
 
-fn deployed(activity: Activity, deployment: &About) -> What {
-    let CommitId::Id(commit) = CommitId::read(&deployment.sha) else {
+fn target_deployment(activity: Activity, deployment: &Subject) -> ParsedEvent {
+    let CommitId::Id(commit) = CommitId::parse(&deployment.sha) else {
         return no_run("the deployment has no commit");
     };
     // A deployment of a commit has the commit, or its beginning, as its ref.
     let name = &deployment.git_ref;
     let is_commit = name.len() >= 7 && commit.starts_with(&**name);
-    let is_name = !is_commit && !name.starts_with("refs/") && refs::branch(name).is_ok();
+    let is_name = !is_commit && !name.starts_with("refs/") && refs::check_branch_name(name).is_ok();
     let git_ref = if is_name { name.to_string() } else { String::new() };
-    activity.at(Place::Ref { git_ref, commit }).into_what()
+    activity.with_target(BuildTarget::Ref { git_ref, commit }).into_parsed()
 }

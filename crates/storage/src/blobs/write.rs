@@ -9,29 +9,31 @@ use futures::StreamExt;
 use tempfile::NamedTempFile;
 use tokio::sync::mpsc;
 
-use super::sums::Summer;
+use super::checksums::ChecksumWriter;
 use super::{BLOCK_BYTES, Blobs, ByteStream, Sums, blocking, damaged};
 
 /// The free space is checked again after this many bytes.
-const CHECK_BYTES: u64 = 1 << 20;
+const SPACE_CHECK_INTERVAL_BYTES: u64 = 1 << 20;
 /// Pieces that may wait between the network and the disk.
-const WAITING: usize = 8;
+const QUEUED_PIECES: usize = 8;
 
 /// A blob that is being written. Dropping it leaves nothing behind. Blocking, and not buffered.
 #[derive(Debug)]
 pub struct Put {
     blobs: Blobs,
     temporary: NamedTempFile,
-    summer: Summer,
+    checksum_writer: ChecksumWriter,
 }
 
 impl Write for Put {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.summer.size % CHECK_BYTES + bytes.len() as u64 >= CHECK_BYTES {
-            self.blobs.check_room(CHECK_BYTES.max(bytes.len() as u64))?;
+        if self.checksum_writer.size % SPACE_CHECK_INTERVAL_BYTES + bytes.len() as u64
+            >= SPACE_CHECK_INTERVAL_BYTES
+        {
+            self.blobs.check_room(SPACE_CHECK_INTERVAL_BYTES.max(bytes.len() as u64))?;
         }
         let written = self.temporary.as_file().write(bytes)?;
-        self.summer.write_all(&bytes[..written])?;
+        self.checksum_writer.write_all(&bytes[..written])?;
         Ok(written)
     }
 
@@ -43,7 +45,7 @@ impl Write for Put {
 impl Put {
     /// Makes the blob durable. It replaces an existing copy, which may be damaged.
     pub fn finish(self) -> io::Result<Blob> {
-        self.blobs.settle(self.temporary, &self.summer.finish())
+        self.blobs.persist(self.temporary, &self.checksum_writer.finish())
     }
 }
 
@@ -54,7 +56,7 @@ impl Blobs {
         Ok(Put {
             blobs: self.clone(),
             temporary: NamedTempFile::new_in(&self.root)?,
-            summer: Summer::default(),
+            checksum_writer: ChecksumWriter::default(),
         })
     }
 
@@ -67,18 +69,18 @@ impl Blobs {
 
     /// Stores a copy of a known blob. Stores nothing if the bytes have another size or digest.
     pub async fn receive(&self, blob: Blob, mut bytes: ByteStream) -> io::Result<()> {
-        let (blobs, (sender, mut pieces)) = (self.clone(), mpsc::channel::<io::Result<Bytes>>(WAITING));
+        let (blobs, (sender, mut pieces)) = (self.clone(), mpsc::channel::<io::Result<Bytes>>(QUEUED_PIECES));
         let write = blocking(move || {
             blobs.check_room(blob.size)?;
             let mut put = blobs.begin()?;
-            while put.summer.size <= blob.size
+            while put.checksum_writer.size <= blob.size
                 && let Some(piece) = pieces.blocking_recv()
             {
                 put.write_all(&piece?)?;
             }
-            let sums = put.summer.finish();
+            let sums = put.checksum_writer.finish();
             if sums.blob() == blob {
-                blobs.settle(put.temporary, &sums).map(drop)
+                blobs.persist(put.temporary, &sums).map(drop)
             } else {
                 Err(damaged(blob))
             }
@@ -92,7 +94,7 @@ impl Blobs {
         tokio::try_join!(write, read).map(drop)
     }
 
-    fn settle(&self, temporary: NamedTempFile, sums: &Sums) -> io::Result<Blob> {
+    fn persist(&self, temporary: NamedTempFile, sums: &Sums) -> io::Result<Blob> {
         temporary.as_file().sync_all()?;
         let path = self.path(&sums.blob().digest);
         let parent = path.parent().unwrap_or(&self.root);
@@ -105,12 +107,12 @@ impl Blobs {
             temporary.persist(&path).map_err(|e| e.error)?;
         }
         File::open(parent)?.sync_all()?;
-        self.keep_sums(sums);
+        self.store_checksums(sums);
         Ok(sums.blob())
     }
 
     /// Needs no sync and may fail: checksums that are missing or damaged are computed again.
-    pub(super) fn keep_sums(&self, sums: &Sums) {
+    pub(super) fn store_checksums(&self, sums: &Sums) {
         if sums.blob().size > BLOCK_BYTES
             && let Err(error) = fs::write(self.sums_path(&sums.blob().digest), sums.encode())
         {

@@ -4,67 +4,67 @@ use std::collections::{BTreeMap, VecDeque};
 
 use domain::{Annotation, Outcome, Variables};
 
-use super::background::Background;
+use super::background::BackgroundSteps;
+use super::carry_over::CarryOverBudget;
 use super::commands::Command;
-use super::end::{Annotations, End, Note};
-use super::evaluate::{Evaluator, replace};
-use super::kept::Kept;
-use super::level::Level;
+use super::evaluate::{Evaluator, override_variables};
+use super::frame::StepFrame;
 use super::order::{Found, Given, Mode, Next, Order, What};
-use super::over::{Over, StepExit, Understood};
-use super::programs::{self, Early, Later, Stage, StepPath, ToDo, UsedProgram};
+use super::order_result::{Over, StepEffects, StepExit};
+use super::programs::{self, ActionInvocation, PostHook, PostWork, PreHook, Stage, StepPath};
+use super::report::{Annotations, End, Note};
 use crate::budget::size_of_variables;
 use crate::expression::Environment;
 
-/// The order that is being carried out.
+/// The order that is running.
 #[derive(Debug, Clone)]
-pub(super) struct Open {
+pub(super) struct ActiveOrder {
     pub(super) order: Order,
     stage: Stage,
     /// The action whose program runs, if it brings its own.
-    used: Option<UsedProgram>,
+    used: Option<ActionInvocation>,
     pub(super) may_fail: bool,
     /// The level of the action whose time limit applies, if it ends before the step's own.
     pub(super) limited_by: Option<usize>,
     /// The script to show in the log.
-    pub(super) shown: Option<String>,
-    /// What the commands in its output have set.
-    commands: Understood,
-    refused: Option<&'static str>,
+    pub(super) logged_script: Option<String>,
+    /// Outputs, variables and state set by workflow commands.
+    commands: StepEffects,
+    disabled_command: Option<&'static str>,
 }
 
 /// Controls the steps of a job. It is pure: call [`Course::next`] for an order and [`Course::over`] with its
 /// result, in turn.
 #[derive(Debug, Clone)]
 pub struct Course {
-    pub(super) given: Given,
+    pub(super) input: Given,
     /// The environment of all steps, including what steps added.
     pub(super) env: Variables,
     pub(super) paths: Vec<String>,
-    pub(super) levels: Vec<Level>,
-    /// What actions do before all steps.
-    early: VecDeque<Early>,
-    /// What actions left to do at the end of the job.
-    pub(super) later: Vec<Later>,
-    /// What actions have saved for their later parts.
+    pub(super) levels: Vec<StepFrame>,
+    /// Pre-job hooks that have not run yet.
+    pre_hooks: VecDeque<PreHook>,
+    /// Post-job hooks. The last one runs first.
+    pub(super) post_hooks: Vec<PostHook>,
+    /// The state that actions have saved for their later hooks.
     pub(super) states: BTreeMap<StepPath, Variables>,
-    kept: Kept,
-    pub(super) open: Option<Open>,
-    pub(super) background: Background,
+    carry_over: CarryOverBudget,
+    pub(super) active: Option<ActiveOrder>,
+    pub(super) background: BackgroundSteps,
     /// The answer to the last [`Next::Read`].
-    pub(super) found: Option<(StepPath, Found)>,
+    pub(super) lookup_result: Option<(StepPath, Found)>,
     pub(super) count: u32,
     /// Milliseconds. Pauses of the job do not count.
     pub(super) now: u64,
     /// The last step that was reported as started.
-    begun: Option<u16>,
+    last_started: Option<u16>,
     /// Set if the job was cancelled or timed out.
     pub(super) stopped: Option<Outcome>,
     /// The first failure, with its reason.
-    pub(super) first: Option<(Outcome, String)>,
+    pub(super) first_failure: Option<(Outcome, String)>,
     pub(super) annotations: Annotations,
     /// Why the current action fails.
-    why_within: Option<String>,
+    inner_failure: Option<String>,
     pub(super) notes: Vec<Note>,
     end: Option<End>,
 }
@@ -72,41 +72,41 @@ pub struct Course {
 impl Course {
     #[must_use]
     pub fn new(given: Given) -> Self {
-        let steps = Level::new(&given.spec.steps, None);
-        let mut course = Self {
+        let steps = StepFrame::new(&given.spec.steps, None);
+        let mut sequencer = Self {
             env: Variables::new(),
             paths: Vec::new(),
             levels: vec![steps],
-            early: VecDeque::new(),
-            later: Vec::new(),
+            pre_hooks: VecDeque::new(),
+            post_hooks: Vec::new(),
             states: BTreeMap::new(),
-            kept: Kept::default(),
-            open: None,
-            background: Background::default(),
-            found: None,
+            carry_over: CarryOverBudget::default(),
+            active: None,
+            background: BackgroundSteps::default(),
+            lookup_result: None,
             count: 0,
             now: 0,
-            begun: None,
+            last_started: None,
             stopped: None,
-            first: None,
+            first_failure: None,
             annotations: Annotations::default(),
-            why_within: None,
+            inner_failure: None,
             notes: Vec::new(),
             end: None,
-            given,
+            input: given,
         };
         // Without expressions, these variables are already in the container's environment.
-        if course.given.spec.expressions {
-            let evaluator = course.before();
-            match evaluator.variables("env", &course.given.spec.env) {
-                Ok(env) => course.env = env,
+        if sequencer.input.spec.expressions {
+            let evaluator = sequencer.pre_job_evaluator();
+            match evaluator.variables("env", &sequencer.input.spec.env) {
+                Ok(env) => sequencer.env = env,
                 Err(why) => {
-                    course.end = Some(End { outcome: Outcome::Failed, reason: why, outputs: Vec::new() })
+                    sequencer.end = Some(End { outcome: Outcome::Failed, reason: why, outputs: Vec::new() })
                 }
             }
         }
-        course.early = programs::with_pre(&course.given.spec.steps);
-        course
+        sequencer.pre_hooks = programs::collect_pre_hooks(&sequencer.input.spec.steps);
+        sequencer
     }
 
     /// Returns the notes since the last call.
@@ -117,7 +117,7 @@ impl Course {
     /// The annotations of all steps.
     #[must_use]
     pub fn annotations(&self) -> &[Annotation] {
-        &self.annotations.kept
+        &self.annotations.entries
     }
 
     /// The number of orders so far.
@@ -129,26 +129,27 @@ impl Course {
     /// True if no step has failed and the job has not been stopped.
     #[must_use]
     pub fn is_succeeding(&self) -> bool {
-        self.first.is_none() && self.stopped.is_none()
+        self.first_failure.is_none() && self.stopped.is_none()
     }
 
     /// The job was cancelled or timed out. From now on, only steps run whose condition allows that.
     pub fn stop(&mut self, outcome: Outcome, reason: &str) {
         if self.stopped.is_none() && self.end.is_none() {
             self.stopped = Some(outcome);
-            self.first = Some((outcome, reason.to_owned()));
+            self.first_failure = Some((outcome, reason.to_owned()));
         }
     }
 
     /// The order with this number has started.
     pub fn started(&mut self, number: u32) {
-        let open = self.open.as_mut().filter(|open| open.order.number == number && open.stage == Stage::Main);
+        let open =
+            self.active.as_mut().filter(|open| open.order.number == number && open.stage == Stage::Main);
         let Some(open) = open else { return };
         let (step, mode) = (open.order.step, open.order.mode);
-        let shown = open.shown.take_if(|_| mode != Mode::Detach);
+        let shown = open.logged_script.take_if(|_| mode != Mode::Detach);
         match mode {
             Mode::Foreground => {
-                self.begin_limits();
+                self.start_timeouts();
                 self.begin(step);
             }
             Mode::Detach => self.notes.push(Note::Detached { step }),
@@ -159,7 +160,7 @@ impl Course {
 
     /// Handles a command from the output of the current step.
     pub fn hear(&mut self, command: Command) {
-        let Some(open) = &mut self.open else { return };
+        let Some(open) = &mut self.active else { return };
         match command {
             Command::Annotate(annotation) => self.annotations.add(open.order.step, annotation),
             Command::Output(name, value) => open.commands.outputs.push((name, value)),
@@ -167,18 +168,18 @@ impl Course {
                 open.commands.env.push((name, value))
             }
             Command::Path(path) if open.order.allows_unsecure_commands() => open.commands.paths.push(path),
-            Command::Env(..) => open.refused = Some("set-env"),
-            Command::Path(_) => open.refused = Some("add-path"),
-            Command::Refused(name) => open.refused = Some(name),
+            Command::Env(..) => open.disabled_command = Some("set-env"),
+            Command::Path(_) => open.disabled_command = Some("add-path"),
+            Command::Refused(name) => open.disabled_command = Some(name),
             // The log limits the number of masks, but does not count blanks or what only differs in line ends.
             Command::Mask(secret) if secret.trim().is_empty() => {}
             Command::Mask(secret) => {
-                self.given.secrets.insert(secret.trim_end_matches(['\r', '\n']).to_owned());
+                self.input.secrets.insert(secret.trim_end_matches(['\r', '\n']).to_owned());
             }
             Command::State(name, value) => open.commands.states.push((name, value)),
             Command::Stop(_)
             | Command::Debug
-            | Command::Shown
+            | Command::DisplayOnly
             | Command::AddMatcher(_)
             | Command::RemoveMatcher { .. }
             | Command::Matchers { .. } => {}
@@ -187,10 +188,10 @@ impl Course {
 
     /// The order with this number has ended. Unknown or repeated numbers are ignored.
     pub fn over(&mut self, number: u32, mut over: Over) {
-        let Some(mut open) = self.open.take_if(|open| open.order.number == number) else { return };
+        let Some(mut open) = self.active.take_if(|open| open.order.number == number) else { return };
         let step = open.order.step;
         if over.outcome == Outcome::TimedOut {
-            self.end_limit(open.limited_by);
+            self.expire_timeout(open.limited_by);
         }
         let mode = open.order.mode;
         if mode == Mode::Detach && over.outcome != Outcome::Skipped {
@@ -200,51 +201,52 @@ impl Course {
             // It was ordered before the stop was known. Evaluate the step's condition again.
             let again = self.stopped.is_some() && !open.order.stopping;
             if let (true, Stage::Post, Some(used)) = (again, open.stage, open.used) {
-                self.later.push(Later { step, what: ToDo::Program(Box::new(used)) });
+                self.post_hooks.push(PostHook { step, what: PostWork::Program(Box::new(used)) });
             } else if !again && open.stage == Stage::Main {
                 self.finish(Outcome::Skipped.into(), open.may_fail, &[], String::new());
             }
             return;
         }
-        let understood = self.understand(&mut open, &mut over);
+        let effects = self.collect_effects(&mut open, &mut over);
         let mut reason = over.answer.why.unwrap_or_default();
         if !reason.is_empty() {
-            self.say(step, &reason);
+            self.log_message(step, &reason);
         }
         let (mut outcome, mut exit_code) = (over.outcome, over.exit_code);
-        for why in understood.wrong {
-            self.say(step, &why);
+        for why in effects.errors {
+            self.log_message(step, &why);
             if outcome == Outcome::Succeeded {
                 (outcome, exit_code, reason) = (Outcome::Failed, None, why);
             }
         }
-        if let Some(why) = understood.left_out {
-            self.say(step, &why);
-            self.annotations.note(step, domain::Level::Warning, why);
+        if let Some(why) = effects.warning {
+            self.log_message(step, &why);
+            self.annotations.add_message(step, domain::Level::Warning, why);
         }
-        if understood.has_node_options {
+        if effects.has_node_options {
             let why = "NODE_OPTIONS cannot be set for later steps; set it in `env` instead";
-            self.say(step, why);
-            self.annotations.note(step, domain::Level::Error, why.to_owned());
+            self.log_message(step, why);
+            self.annotations.add_message(step, domain::Level::Error, why.to_owned());
         }
-        replace(&mut self.env, understood.env);
-        self.paths.extend(understood.paths);
+        override_variables(&mut self.env, effects.env);
+        self.paths.extend(effects.paths);
         if !over.written.summary.is_empty() {
             self.notes.push(Note::Summary { step, text: over.written.summary });
         }
-        let outputs = understood.outputs;
+        let outputs = effects.outputs;
         let mut may_fail = open.may_fail;
         if let Some(used) = open.used {
             may_fail = used.may_fail;
-            self.save(&used.path, understood.states);
+            self.save_state(&used.path, effects.states);
             if open.stage != Stage::Post {
-                self.leave_post(step, used);
+                self.register_post_hook(step, used);
             }
         }
         if let (Some(post), What::Native { what, with, env, .. }) = (over.answer.post, open.order.what) {
-            self.later.push(Later { step, what: ToDo::Native { what, with, env, post } });
+            self.post_hooks.push(PostHook { step, what: PostWork::Native { what, with, env, post } });
         }
-        let reason = if reason.is_empty() { describe(step, exit_code, over.signal, outcome) } else { reason };
+        let reason =
+            if reason.is_empty() { failure_reason(step, exit_code, over.signal, outcome) } else { reason };
         let exit = StepExit { exit_code, signal: over.signal, outcome };
         match open.stage {
             Stage::Main if mode != Mode::Foreground => {
@@ -261,12 +263,12 @@ impl Course {
         }
     }
 
-    /// Takes all that a step leaves for later: from its commands, its files and its answer. Drops it if the job
-    /// has no room for it.
-    fn understand(&mut self, open: &mut Open, over: &mut Over) -> Understood {
-        let mut found = over.written.understand(std::mem::take(&mut open.commands));
-        if let Some(name) = open.refused {
-            found.wrong.push(format!(
+    /// Collects a step's effects from its commands, files and result. Drops them if they exceed
+    /// the job's budget.
+    fn collect_effects(&mut self, open: &mut ActiveOrder, over: &mut Over) -> StepEffects {
+        let mut found = over.written.parse_into(std::mem::take(&mut open.commands));
+        if let Some(name) = open.disabled_command {
+            found.errors.push(format!(
                 "the command {name} is disabled; write to the file $GITHUB_ENV or $GITHUB_PATH instead"
             ));
         }
@@ -278,24 +280,24 @@ impl Course {
             }
             _ => 0,
         };
-        let Err(why) = self.kept.take(found.size() + of_post) else { return found };
+        let Err(why) = self.carry_over.take(found.size() + of_post) else { return found };
         (open.used, over.answer.post) = (None, None);
-        found.wrong.push(why);
-        Understood { wrong: found.wrong, left_out: found.left_out, ..Understood::default() }
+        found.errors.push(why);
+        StepEffects { errors: found.errors, warning: found.warning, ..StepEffects::default() }
     }
 
     /// The next order. `files` answers `hashFiles`.
     pub fn next(&mut self, files: &dyn Environment) -> Next {
         loop {
-            if self.open.is_some() {
+            if self.active.is_some() {
                 return Next::Wait;
             }
             if let Some(end) = &self.end {
                 return Next::Done(end.clone());
             }
-            if let Some(early) = self.early.pop_front() {
-                let step = early.step;
-                match self.pre(early, files) {
+            if let Some(hook) = self.pre_hooks.pop_front() {
+                let step = hook.step;
+                match self.prepare_pre_hook(hook, files) {
                     Ok(Some((used, what))) => {
                         return self.order(step, used.limit_ms, Stage::Pre, Some(used), what);
                     }
@@ -304,21 +306,21 @@ impl Course {
                 }
                 continue;
             }
-            let is_late = self.is_late();
+            let is_late = self.is_action_timed_out();
             let last = self.levels.len() - 1;
             let level = &mut self.levels[last];
             if is_late && level.step().is_some() {
-                level.run_out();
+                level.time_out();
             }
             let Some(step) = level.step() else {
                 if last == 0
-                    && let Some(next) = self.join_the_rest()
+                    && let Some(next) = self.join_remaining()
                 {
                     return next;
                 }
                 match (self.levels.len() > 1).then(|| self.levels.pop()).flatten() {
-                    Some(level) => self.leave(level, files),
-                    None => match self.next_later(files) {
+                    Some(level) => self.leave_composite(level, files),
+                    None => match self.next_post_hook(files) {
                         Some((step, Ok((used, what)))) => {
                             let limit_ms = used.as_ref().map_or(0, |used| used.limit_ms);
                             return self.order(step, limit_ms, Stage::Post, used, what);
@@ -342,7 +344,7 @@ impl Course {
     pub(super) fn fail_step(&mut self, why: String, may_fail: bool) {
         let at = self.index();
         self.begin(at);
-        self.say(at, &why);
+        self.log_message(at, &why);
         self.finish(Outcome::Failed.into(), may_fail, &[], why);
     }
 
@@ -351,7 +353,7 @@ impl Course {
         step: u16,
         timeout_ms: u64,
         stage: Stage,
-        used: Option<UsedProgram>,
+        used: Option<ActionInvocation>,
         what: What,
     ) -> Next {
         self.count += 1;
@@ -365,28 +367,28 @@ impl Course {
             mode: Mode::Foreground,
             what,
         };
-        self.open = Some(Open {
+        self.active = Some(ActiveOrder {
             order: order.clone(),
             stage,
             used,
             may_fail: false,
             limited_by: None,
-            shown: None,
-            commands: Understood::default(),
-            refused: None,
+            logged_script: None,
+            commands: StepEffects::default(),
+            disabled_command: None,
         });
         Next::Order(order)
     }
 
-    /// What an action does before or after all steps could not be started.
+    /// Fails the job because a pre-job or post-job hook could not start.
     fn hook_failed(&mut self, step: u16, why: String) {
-        self.say(step, &why);
+        self.log_message(step, &why);
         self.fail_outside_steps(Outcome::Failed, why);
     }
 
     /// Fails the job for something other than a step. Later steps run only if their conditions allow a failure.
     pub(super) fn fail_outside_steps(&mut self, outcome: Outcome, why: String) {
-        self.first.get_or_insert((outcome, why));
+        self.first_failure.get_or_insert((outcome, why));
         self.levels[0].outcome.get_or_insert(outcome);
     }
 
@@ -408,45 +410,45 @@ impl Course {
         let conclusion = self.levels[last].finish(outcome, may_fail, outputs);
         if !top {
             // `continue-on-error` does not help if the time of the whole action is over.
-            if outcome == Outcome::TimedOut && self.is_late() {
+            if outcome == Outcome::TimedOut && self.is_action_timed_out() {
                 self.levels[last].outcome.get_or_insert(outcome);
             }
             // The failure of an inner step is the reason why the action fails.
             if let Some(why) =
                 Some(reason).filter(|_| conclusion == Outcome::Failed || conclusion == Outcome::TimedOut)
             {
-                self.why_within = Some(why);
+                self.inner_failure = Some(why);
             }
             return;
         }
         self.notes.push(Note::Finished { step: index, exit_code, signal, outcome });
         if !matches!(conclusion, Outcome::Succeeded | Outcome::Skipped) {
-            self.first.get_or_insert((conclusion, reason));
+            self.first_failure.get_or_insert((conclusion, reason));
         }
     }
 
     /// Ends a composite action after its last step.
-    fn leave(&mut self, level: Level, files: &dyn Environment) {
+    fn leave_composite(&mut self, level: StepFrame, files: &dyn Environment) {
         let Some(action) = &level.action else { return };
         let (mut outcome, may_fail) = (level.outcome.unwrap_or(Outcome::Succeeded), action.may_fail);
         let (variables, env) = (action.outputs.clone(), [self.env.clone(), action.env.clone()].concat());
         // Its outputs are evaluated with its own steps and inputs, so its level must be there.
         self.levels.push(level);
-        let step = self.levels.get(self.levels.len() - 2).and_then(Level::step);
-        let place = step.map(|step| Evaluator::place(&self.given.path, step)).unwrap_or_default();
+        let step = self.levels.get(self.levels.len() - 2).and_then(StepFrame::step);
+        let place = step.map(|step| Evaluator::place(&self.input.path, step)).unwrap_or_default();
         let outputs = self.evaluator(&env, files, place).variables("outputs", &variables);
         self.levels.pop();
         let outputs =
-            outputs.and_then(|outputs| self.kept.take(size_of_variables(&outputs)).map(|()| outputs));
-        let mut reason = self.why_within.take();
+            outputs.and_then(|outputs| self.carry_over.take(size_of_variables(&outputs)).map(|()| outputs));
+        let mut reason = self.inner_failure.take();
         let outputs = outputs.unwrap_or_else(|why| {
-            self.say(self.index(), &why);
+            self.log_message(self.index(), &why);
             if outcome == Outcome::Succeeded {
                 (outcome, reason) = (Outcome::Failed, Some(why));
             }
             Vec::new()
         });
-        let reason = reason.unwrap_or_else(|| describe(self.index(), None, None, outcome));
+        let reason = reason.unwrap_or_else(|| failure_reason(self.index(), None, None, outcome));
         self.finish(outcome.into(), may_fail, &outputs, reason);
     }
 
@@ -461,18 +463,18 @@ impl Course {
     }
 
     pub(super) fn begin(&mut self, step: u16) {
-        if self.begun != Some(step) && usize::from(step) >= self.levels[0].at {
-            self.begun = Some(step);
+        if self.last_started != Some(step) && usize::from(step) >= self.levels[0].at {
+            self.last_started = Some(step);
             self.notes.push(Note::Started { step });
         }
     }
 
-    pub(super) fn say(&mut self, step: u16, words: &str) {
+    pub(super) fn log_message(&mut self, step: u16, words: &str) {
         self.notes.push(Note::Said { step, words: words.to_owned() });
     }
 }
 
-fn describe(index: u16, exit_code: Option<i32>, signal: Option<i32>, outcome: Outcome) -> String {
+fn failure_reason(index: u16, exit_code: Option<i32>, signal: Option<i32>, outcome: Outcome) -> String {
     let step = index + 1;
     match (outcome, exit_code, signal) {
         (Outcome::TimedOut, ..) => format!("step {step} timed out"),

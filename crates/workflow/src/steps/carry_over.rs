@@ -3,18 +3,18 @@
 
 use crate::budget::Budget;
 
-/// What all steps of a job have left so far. What is replaced later still counts.
+/// Counts the bytes that steps have passed on. Overwritten values still count.
 #[derive(Debug, Clone)]
-pub(super) struct Kept(Budget);
+pub(super) struct CarryOverBudget(Budget);
 
-impl Default for Kept {
+impl Default for CarryOverBudget {
     fn default() -> Self {
         Self(Budget::mebibytes(32))
     }
 }
 
-impl Kept {
-    /// Counts what a step leaves. After an error, the caller must drop it. It then does not count, so that later
+impl CarryOverBudget {
+    /// After an error, the caller must drop the step's values. They are not counted, so that later
     /// steps can still clean up.
     pub(super) fn take(&mut self, bytes: usize) -> Result<(), String> {
         let mut budget = self.0;

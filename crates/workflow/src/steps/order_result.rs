@@ -1,4 +1,4 @@
-//! What a course is told when an order has ended.
+//! The result of an order, and its effects on later steps.
 
 use domain::Outcome;
 
@@ -51,51 +51,51 @@ pub struct Post {
 
 /// The parsed contents of [`Written`].
 #[derive(Debug, Clone, Default)]
-pub(super) struct Understood {
+pub(super) struct StepEffects {
     pub(super) outputs: Vec<(String, String)>,
     pub(super) env: Vec<(String, String)>,
     pub(super) paths: Vec<String>,
     /// For the later parts of the same action.
     pub(super) states: Vec<(String, String)>,
     /// Errors, which fail the step.
-    pub(super) wrong: Vec<String>,
+    pub(super) errors: Vec<String>,
     /// A warning about what is not kept.
-    pub(super) left_out: Option<String>,
+    pub(super) warning: Option<String>,
     /// Whether the step tried to set `NODE_OPTIONS`, which would change how actions run.
     pub(super) has_node_options: bool,
 }
 
 impl Written {
     /// Adds the files to what the commands have set. Valid parts count even if others are invalid.
-    pub(super) fn understand(&self, mut found: Understood) -> Understood {
+    pub(super) fn parse_into(&self, mut found: StepEffects) -> StepEffects {
         if found.env.iter().any(|(name, _)| name.is_empty() || name.contains('=')) {
-            found.wrong.push("set-env: expected the name of a variable".to_owned());
+            found.errors.push("set-env: expected the name of a variable".to_owned());
             found.env.clear();
         }
         for name in &self.bad {
             let why = format!("{name}: larger than 1 MiB, or not a regular file");
             match *name {
-                "GITHUB_STEP_SUMMARY" => found.left_out = Some(format!("{why}; the summary is not kept")),
+                "GITHUB_STEP_SUMMARY" => found.warning = Some(format!("{why}; the summary is not kept")),
                 // Only the later parts of an action read it.
                 "GITHUB_STATE" => {
-                    found.left_out.get_or_insert(format!("{why}; the state is not kept"));
+                    found.warning.get_or_insert(format!("{why}; the state is not kept"));
                 }
-                _ => found.wrong.push(why),
+                _ => found.errors.push(why),
             }
         }
-        match files::pairs(&self.output) {
+        match files::parse_pairs(&self.output) {
             Ok(pairs) => found.outputs.extend(pairs),
-            Err(why) => found.wrong.push(format!("GITHUB_OUTPUT: {why}")),
+            Err(why) => found.errors.push(format!("GITHUB_OUTPUT: {why}")),
         }
-        match files::pairs(&self.env) {
+        match files::parse_pairs(&self.env) {
             Ok(pairs) => found.env.extend(pairs),
-            Err(why) => found.wrong.push(format!("GITHUB_ENV: {why}")),
+            Err(why) => found.errors.push(format!("GITHUB_ENV: {why}")),
         }
-        match files::pairs(&self.state) {
+        match files::parse_pairs(&self.state) {
             Ok(pairs) => found.states.extend(pairs),
-            Err(why) => found.wrong.push(format!("GITHUB_STATE: {why}")),
+            Err(why) => found.errors.push(format!("GITHUB_STATE: {why}")),
         }
-        found.paths.extend(files::paths(&self.path));
+        found.paths.extend(files::parse_paths(&self.path));
         found.paths.retain(|path| !path.is_empty());
         let count = found.env.len();
         found.env.retain(|(name, _)| !name.eq_ignore_ascii_case("NODE_OPTIONS"));
@@ -104,8 +104,8 @@ impl Written {
     }
 }
 
-impl Understood {
-    /// About the bytes that it takes.
+impl StepEffects {
+    /// Approximate memory use in bytes.
     pub(super) fn size(&self) -> usize {
         let variables = [&self.outputs, &self.env, &self.states];
         variables.into_iter().map(|one| size_of_variables(one)).sum::<usize>() + size_of_texts(&self.paths)

@@ -11,7 +11,7 @@ use tar::EntryType;
 use super::{Error, Limits, io_error};
 use crate::blobs::Blobs;
 use crate::caches::CHUNK_BYTES;
-use crate::caches::unpack::parent;
+use crate::caches::unpack::open_parent_directory;
 
 /// Returns a tar archive of an absolute path in the container. None if the path does not exist.
 pub type Take = Box<dyn Fn(&Path) -> io::Result<Option<Box<dyn Read>>>>;
@@ -20,7 +20,7 @@ pub type Take = Box<dyn Fn(&Path) -> io::Result<Option<Box<dyn Read>>>>;
 pub struct Stage {
     directory: PathBuf,
     root: OwnedFd,
-    take: Take,
+    fetch: Take,
     /// On the same disk.
     blobs: Blobs,
     limits: Limits,
@@ -30,33 +30,33 @@ pub struct Stage {
 
 impl Stage {
     pub fn new(directory: PathBuf, take: Take, limits: Limits, blobs: Blobs) -> Result<Self, Error> {
-        let made = safe_fs::remove_tree(&directory).and_then(|()| fs::create_dir_all(&directory));
-        let root = made.and_then(|()| safe_fs::open_root(&directory));
+        let created = safe_fs::remove_tree(&directory).and_then(|()| fs::create_dir_all(&directory));
+        let root = created.and_then(|()| safe_fs::open_root(&directory));
         let root = root.map_err(|e| io_error(&directory, "make", e))?;
-        Ok(Self { directory, root, take, blobs, limits, files: 0, bytes: 0 })
+        Ok(Self { directory, root, fetch: take, blobs, limits, files: 0, bytes: 0 })
     }
 
     pub(super) fn root(&self) -> BorrowedFd<'_> {
         self.root.as_fd()
     }
 
-    /// Copies what is wanted of a path and everything below it. The flag for `wanted` is false for files, and
+    /// Copies the selected files at and below a path. The flag for `wanted` is false for files, and
     /// true for what may have files below it.
     pub(super) fn copy(&mut self, path: &Path, wanted: &dyn Fn(&Path, bool) -> bool) -> Result<(), Error> {
-        for alone in self.copy_archive(path, wanted)? {
-            self.copy_archive(&alone, wanted)?;
+        for hard_link in self.copy_archive(path, wanted)? {
+            self.copy_archive(&hard_link, wanted)?;
         }
         Ok(())
     }
 
-    /// Returns the hard links whose content came under a name that was not wanted.
+    /// Returns the hard links whose targets were not selected. They must be fetched separately.
     fn copy_archive(
         &mut self,
         top: &Path,
         wanted: &dyn Fn(&Path, bool) -> bool,
     ) -> Result<Vec<PathBuf>, Error> {
         let failed = |source| io_error(top, "copy the container's", source);
-        let Some(tar) = (self.take)(top).map_err(failed)? else { return Ok(Vec::new()) };
+        let Some(tar) = (self.fetch)(top).map_err(failed)? else { return Ok(Vec::new()) };
         // The engine's entry names start with the last part of the requested path.
         let absolute = |name: &Path| top.iter().chain(name.iter().skip(1)).collect::<PathBuf>();
         let (mut tar, mut missing) = (tar::Archive::new(tar), Vec::new());
@@ -66,7 +66,7 @@ impl Stage {
             if !wanted(&path, kind.is_dir() || kind.is_symlink()) {
                 continue;
             }
-            let (parent, name) = self.place(&path).map_err(failed)?;
+            let (parent, name) = self.open_parent(&path).map_err(failed)?;
             if statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
                 continue;
             }
@@ -80,19 +80,22 @@ impl Stage {
                 continue;
             }
             let target = absolute(&target);
-            let (beside, first) = self.place(&target).map_err(failed)?;
-            if linkat(beside, first, parent, name, AtFlags::empty()).is_err() {
+            let (target_parent, first) = self.open_parent(&target).map_err(failed)?;
+            if linkat(target_parent, first, parent, name, AtFlags::empty()).is_err() {
                 missing.push(path);
             }
         }
-        // They count when they are copied.
+        // These are counted when they are fetched.
         self.files -= missing.len();
         Ok(missing)
     }
 
-    fn place<'a>(&self, path: &'a Path) -> io::Result<(OwnedFd, &'a Path)> {
+    fn open_parent<'a>(&self, path: &'a Path) -> io::Result<(OwnedFd, &'a Path)> {
         let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
-        Ok((parent(self.root(), path.strip_prefix("/").unwrap_or(path), None)?, Path::new(name)))
+        Ok((
+            open_parent_directory(self.root(), path.strip_prefix("/").unwrap_or(path), None)?,
+            Path::new(name),
+        ))
     }
 }
 

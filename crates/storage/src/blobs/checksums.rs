@@ -75,14 +75,14 @@ impl Sums {
 
 /// Computes the digest and the checksums of what is written to it.
 #[derive(Debug, Default)]
-pub(super) struct Summer {
+pub(super) struct ChecksumWriter {
     digest: Sha256,
     block: crc32fast::Hasher,
     blocks: Vec<u32>,
     pub(super) size: u64,
 }
 
-impl Summer {
+impl ChecksumWriter {
     pub(super) fn finish(mut self) -> Sums {
         if !self.size.is_multiple_of(BLOCK_BYTES) {
             self.blocks.push(self.block.finalize());
@@ -91,7 +91,7 @@ impl Summer {
     }
 }
 
-impl io::Write for Summer {
+impl io::Write for ChecksumWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let left = (BLOCK_BYTES - self.size % BLOCK_BYTES) as usize;
         let part = &bytes[..bytes.len().min(left)];

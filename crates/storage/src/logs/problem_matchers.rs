@@ -16,14 +16,14 @@ use crate::artifacts::Shared;
 
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 /// Only this much of a line is matched.
-const MAX_LINE: usize = 8 * 1024;
-/// For commands that add or remove matchers. Each compiles a file, and the journal stores it.
+const MAX_LINE_BYTES: usize = 8 * 1024;
+/// Limits the commands that add or remove matchers. Each compiles a file, and the replay log stores it.
 const MAX_CHANGES: usize = 200;
-/// For all compiling and matching of a job. Usual matchers take a second for a million lines.
+/// Limits the total time that a job spends on matchers. Usual matchers take a second for a million lines.
 const MAX_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct Problems {
+pub(super) struct ProblemScanner {
     /// The first is the workspace.
     directories: Vec<Shared>,
     /// By stream.
@@ -38,7 +38,7 @@ pub(super) fn warning(message: String) -> Annotation {
     Annotation { level: Level::Warning, message, title, file, line: 0, column: 0, step: 0 }
 }
 
-impl Problems {
+impl ProblemScanner {
     pub(super) fn new(directories: Vec<Shared>) -> Self {
         Self { directories, ..Self::default() }
     }
@@ -52,7 +52,7 @@ impl Problems {
         })
     }
 
-    /// The same for `remove-matcher`.
+    /// Like [`Self::add`], for `remove-matcher`.
     pub(super) fn remove(&mut self, owner: &str, file: &str) -> Result<Command, String> {
         self.within_budget(|problems| {
             let remove = match (owner, file) {
@@ -94,7 +94,7 @@ impl Problems {
     pub(super) fn push(&mut self, stream: usize, bytes: &[u8]) {
         if !self.matchers[stream].is_empty() {
             let line = &mut self.lines[stream];
-            line.extend_from_slice(&bytes[..bytes.len().min(MAX_LINE - line.len())]);
+            line.extend_from_slice(&bytes[..bytes.len().min(MAX_LINE_BYTES - line.len())]);
         }
     }
 
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn changes_and_time_are_limited() -> Result<(), String> {
-        let mut problems = Problems::default();
+        let mut problems = ProblemScanner::default();
         assert_eq!((0..1000).filter(|_| problems.remove("owner", "").is_ok()).count(), MAX_CHANGES);
         problems
             .change(r#"{"problemMatcher":[{"owner":"o","pattern":[{"regexp":".+","message":0}]}]}"#, &[])?;

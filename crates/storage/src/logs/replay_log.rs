@@ -15,26 +15,26 @@ use init::wire;
 use serde::{Deserialize, Serialize};
 use workflow::steps::commands::Command;
 
-use super::written_later;
+use super::newer_release_error;
 
-const HEAD: usize = 8;
-const FIXED: usize = 9;
-/// Maximum size of the journal. The job controls the number of entries.
+const HEADER_BYTES: usize = 8;
+const FIXED_PAYLOAD_BYTES: usize = 9;
+/// Maximum size of the replay log. The job controls the number of entries.
 pub(super) const MAX_BYTES: u64 = 32 * 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// From the init; never output.
+    /// A frame from the container's init process, other than output.
     Told(wire::Frame),
     /// A command in a step's output.
     Heard(Command),
-    /// Data that the node stored for itself.
+    /// State that the node needs after a restart.
     Noted(Vec<u8>),
 }
 
 /// The stored form of a command.
 #[derive(Serialize, Deserialize)]
-enum Kept {
+enum StoredCommand {
     Annotate(domain::Annotation),
     Mask(String),
     Stop(String),
@@ -47,15 +47,15 @@ enum Kept {
 }
 
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct ReplayLog {
     file: File,
     bytes: u64,
 }
 
-impl Journal {
-    /// Reads the journal and truncates entries beyond the log's end. `place` is the spool position in the
-    /// log. Returns the events and the spool position that log and journal have reached together.
-    pub(super) fn open(path: &Path, mut place: u64) -> io::Result<(Self, Vec<Event>, u64)> {
+impl ReplayLog {
+    /// Reads the replay log and truncates entries beyond the log's end. `spool_position` is the spool position in the
+    /// log. Returns the events and the spool position that log and replay log have reached together.
+    pub(super) fn open(path: &Path, mut spool_position: u64) -> io::Result<(Self, Vec<Event>, u64)> {
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
         let mut bytes = Vec::new();
         (&mut file).take(MAX_BYTES * 2).read_to_end(&mut bytes)?;
@@ -63,25 +63,25 @@ impl Journal {
         while let Some((at, event, len)) = decode(&bytes[used..]) {
             used += len;
             if !matches!(event, Event::Heard(_)) {
-                place = place.max(at);
+                spool_position = spool_position.max(at);
             }
             found.push((at, event, used));
         }
         if payload(&bytes[used..]).is_some() {
-            return Err(written_later());
+            return Err(newer_release_error());
         }
-        let counts = found.iter().rposition(|(at, ..)| *at <= place).map_or(0, |last| last + 1);
+        let counts = found.iter().rposition(|(at, ..)| *at <= spool_position).map_or(0, |last| last + 1);
         found.truncate(counts);
         let bytes = found.last().map_or(0, |(_, _, end)| *end) as u64;
         file.set_len(bytes)?;
-        Ok((Self { file, bytes }, found.into_iter().map(|(_, event, _)| event).collect(), place))
+        Ok((Self { file, bytes }, found.into_iter().map(|(_, event, _)| event).collect(), spool_position))
     }
 
-    /// Adds events with their spool positions. Returns false and writes nothing if the journal is full.
+    /// Adds events with their spool positions. Returns false and writes nothing if the replay log is full.
     pub(super) fn add(&mut self, events: &[(u64, Event)]) -> io::Result<bool> {
         let mut out = Vec::new();
-        for (place, event) in events {
-            encode(*place, event, &mut out);
+        for (spool_position, event) in events {
+            encode(*spool_position, event, &mut out);
         }
         if self.bytes + out.len() as u64 > MAX_BYTES {
             return Ok(false);
@@ -97,74 +97,74 @@ impl Journal {
     }
 }
 
-fn encode(place: u64, event: &Event, out: &mut Vec<u8>) {
+fn encode(spool_position: u64, event: &Event, out: &mut Vec<u8>) {
     let (kind, content) = match event {
         Event::Told(frame) => (0, frame.encode()),
         // Cannot fail: every field can be encoded.
-        Event::Heard(command) => (1, codec::encode(&kept(command)).unwrap_or_default()),
+        Event::Heard(command) => (1, codec::encode(&to_stored(command)).unwrap_or_default()),
         Event::Noted(bytes) => (2, bytes.clone()),
     };
     let start = out.len();
-    out.extend_from_slice(&[0; HEAD]);
-    out.extend_from_slice(&place.to_le_bytes());
+    out.extend_from_slice(&[0; HEADER_BYTES]);
+    out.extend_from_slice(&spool_position.to_le_bytes());
     out.push(kind);
     out.extend_from_slice(&content);
-    let payload = &out[start + HEAD..];
+    let payload = &out[start + HEADER_BYTES..];
     let (len, crc) = (payload.len() as u32, crc32fast::hash(payload));
     out[start..start + 4].copy_from_slice(&len.to_le_bytes());
-    out[start + 4..start + HEAD].copy_from_slice(&crc.to_le_bytes());
+    out[start + 4..start + HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
 }
 
 /// The payload of the first entry, if it is complete.
 fn payload(bytes: &[u8]) -> Option<&[u8]> {
     let len = u32::from_le_bytes(bytes.get(..4)?.try_into().ok()?) as usize;
-    let crc = u32::from_le_bytes(bytes.get(4..HEAD)?.try_into().ok()?);
-    let payload = bytes.get(HEAD..HEAD.checked_add(len)?)?;
-    (len >= FIXED && crc32fast::hash(payload) == crc).then_some(payload)
+    let crc = u32::from_le_bytes(bytes.get(4..HEADER_BYTES)?.try_into().ok()?);
+    let payload = bytes.get(HEADER_BYTES..HEADER_BYTES.checked_add(len)?)?;
+    (len >= FIXED_PAYLOAD_BYTES && crc32fast::hash(payload) == crc).then_some(payload)
 }
 
 /// The first entry and its length. None if it is incomplete or from a later release.
 fn decode(bytes: &[u8]) -> Option<(u64, Event, usize)> {
     let payload = payload(bytes)?;
-    let place = u64::from_le_bytes(payload.get(..8)?.try_into().ok()?);
-    let content = &payload[FIXED..];
+    let spool_position = u64::from_le_bytes(payload.get(..8)?.try_into().ok()?);
+    let content = &payload[FIXED_PAYLOAD_BYTES..];
     let event = match payload[8] {
         0 => Event::Told(wire::Frame::decode(content).ok()??.0),
-        1 => Event::Heard(heard(codec::decode(content, content.len()).ok()?)),
+        1 => Event::Heard(from_stored(codec::decode(content, content.len()).ok()?)),
         2 => Event::Noted(content.to_vec()),
         _ => return None,
     };
-    Some((place, event, HEAD + payload.len()))
+    Some((spool_position, event, HEADER_BYTES + payload.len()))
 }
 
-fn kept(command: &Command) -> Kept {
+fn to_stored(command: &Command) -> StoredCommand {
     match command.clone() {
-        Command::Annotate(annotation) => Kept::Annotate(annotation),
-        Command::Mask(secret) => Kept::Mask(secret),
-        Command::Stop(token) => Kept::Stop(token),
-        Command::Output(name, value) => Kept::Output(name, value),
-        Command::State(name, value) => Kept::State(name, value),
-        Command::Refused(name) => Kept::Refused(name == "set-env"),
-        Command::Env(name, value) => Kept::Env(name, value),
-        Command::Path(path) => Kept::Path(path),
-        Command::Matchers { add, remove } => Kept::Matchers { add, remove },
+        Command::Annotate(annotation) => StoredCommand::Annotate(annotation),
+        Command::Mask(secret) => StoredCommand::Mask(secret),
+        Command::Stop(token) => StoredCommand::Stop(token),
+        Command::Output(name, value) => StoredCommand::Output(name, value),
+        Command::State(name, value) => StoredCommand::State(name, value),
+        Command::Refused(name) => StoredCommand::Refused(name == "set-env"),
+        Command::Env(name, value) => StoredCommand::Env(name, value),
+        Command::Path(path) => StoredCommand::Path(path),
+        Command::Matchers { add, remove } => StoredCommand::Matchers { add, remove },
         // Never stored: they have no effect on the attempt, or are stored as `Matchers`.
-        Command::Debug | Command::Shown | Command::AddMatcher(_) | Command::RemoveMatcher { .. } => {
-            Kept::Stop(String::new())
+        Command::Debug | Command::DisplayOnly | Command::AddMatcher(_) | Command::RemoveMatcher { .. } => {
+            StoredCommand::Stop(String::new())
         }
     }
 }
 
-fn heard(kept: Kept) -> Command {
-    match kept {
-        Kept::Annotate(annotation) => Command::Annotate(annotation),
-        Kept::Mask(secret) => Command::Mask(secret),
-        Kept::Stop(token) => Command::Stop(token),
-        Kept::Output(name, value) => Command::Output(name, value),
-        Kept::State(name, value) => Command::State(name, value),
-        Kept::Refused(set_env) => Command::Refused(if set_env { "set-env" } else { "add-path" }),
-        Kept::Env(name, value) => Command::Env(name, value),
-        Kept::Path(path) => Command::Path(path),
-        Kept::Matchers { add, remove } => Command::Matchers { add, remove },
+fn from_stored(stored: StoredCommand) -> Command {
+    match stored {
+        StoredCommand::Annotate(annotation) => Command::Annotate(annotation),
+        StoredCommand::Mask(secret) => Command::Mask(secret),
+        StoredCommand::Stop(token) => Command::Stop(token),
+        StoredCommand::Output(name, value) => Command::Output(name, value),
+        StoredCommand::State(name, value) => Command::State(name, value),
+        StoredCommand::Refused(set_env) => Command::Refused(if set_env { "set-env" } else { "add-path" }),
+        StoredCommand::Env(name, value) => Command::Env(name, value),
+        StoredCommand::Path(path) => Command::Path(path),
+        StoredCommand::Matchers { add, remove } => Command::Matchers { add, remove },
     }
 }

@@ -1,6 +1,6 @@
 //! Bitbucket Data Center, formerly Bitbucket Server and Stash.
 //!
-//! Traps:
+//! Pitfalls:
 //! - One push may contain several refs.
 //! - Names are `PROJECT/repository` in webhooks, but clone URLs have the project in lower case. Personal
 //!   projects begin with `~`.
@@ -13,16 +13,16 @@ use common::text::shorten;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::activity::{Comment, reviewed};
-use crate::body::{Ids, Read, no_pull_request, no_run, not_asked_for, several};
-use crate::event::{Action, Commit, Event, Person, PullRequest, Repository, Side, line};
+use crate::activity::{Comment, into_review};
+use crate::body::{IdPointers, ParsedBody, no_pull_request, no_run, parse_each_ref, unsupported_event};
+use crate::event::{Action, Commit, Event, Person, PullRequest, Repository, Side, title_line};
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs::{self, CommitId};
-use crate::status::{self, Request, State, Status, Unsendable};
-use crate::{Rejected, What};
+use crate::status::{self, Request, RequestError, State, Status};
+use crate::{ParsedEvent, Rejected};
 
 /// The JSON paths of ids in the payload.
-pub(crate) const IDS: Ids = Ids {
+pub(crate) const IDS: IdPointers = IdPointers {
     sender: &["/actor/id"],
     repository: &["/repository/id", "/pullRequest/toRef/repository/id"],
     owner: &["/repository/project/id", "/pullRequest/toRef/repository/project/id"],
@@ -32,17 +32,17 @@ pub(crate) const IDS: Ids = Ids {
 #[serde(default, rename_all = "camelCase")]
 struct Body {
     actor: Object<User>,
-    repository: Object<StashRepository>,
+    repository: Object<ServerRepository>,
     changes: List<Object<Change>>,
     to_commit: Object<ToCommit>,
-    pull_request: Object<StashPullRequest>,
+    pull_request: Object<ServerPullRequest>,
     previous_from_hash: Text,
-    comment: Object<StashComment>,
+    comment: Object<ServerComment>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct StashComment {
+struct ServerComment {
     text: Text,
 }
 
@@ -55,7 +55,7 @@ struct User {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct StashRepository {
+struct ServerRepository {
     slug: Text,
     id: Number,
     project: Object<Project>,
@@ -109,15 +109,15 @@ struct Author {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct StashPullRequest {
+struct ServerPullRequest {
     id: Number,
     title: Text,
     description: Text,
     state: Text,
     draft: Flag,
     author: Object<Participant>,
-    from_ref: Object<StashRef>,
-    to_ref: Object<StashRef>,
+    from_ref: Object<ServerRef>,
+    to_ref: Object<ServerRef>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -128,10 +128,10 @@ struct Participant {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct StashRef {
+struct ServerRef {
     id: Text,
     latest_commit: Text,
-    repository: Object<StashRepository>,
+    repository: Object<ServerRepository>,
 }
 
 impl From<User> for Person {
@@ -140,7 +140,7 @@ impl From<User> for Person {
     }
 }
 
-impl StashRepository {
+impl ServerRepository {
     fn name(&self) -> String {
         match &self.project.0 {
             Some(project) => format!("{}/{}", &*project.key, &*self.slug),
@@ -149,8 +149,8 @@ impl StashRepository {
     }
 }
 
-impl From<StashRepository> for Repository {
-    fn from(repository: StashRepository) -> Self {
+impl From<ServerRepository> for Repository {
+    fn from(repository: ServerRepository) -> Self {
         let name = repository.name();
         let links = repository.links.or_empty();
         let clone = |kind: &str| {
@@ -168,9 +168,9 @@ impl From<StashRepository> for Repository {
     }
 }
 
-pub(crate) fn read(event: &str, json: &[u8]) -> Result<Read, Rejected> {
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
     let body: Body = json::read(json)?;
-    let before = CommitId::read(&body.previous_from_hash).or_empty();
+    let before = CommitId::parse(&body.previous_from_hash).or_empty();
     let sender = Person::from(body.actor.or_empty());
     let mut repository = body.repository;
     let action = match event {
@@ -182,53 +182,53 @@ pub(crate) fn read(event: &str, json: &[u8]) -> Result<Read, Rejected> {
         "pr:reopened" => Some(Action::Reopened),
         _ => None,
     };
-    let what = match (event, action) {
+    let parsed = match (event, action) {
         ("repo:refs_changed", _) => {
             let head = body.to_commit.or_empty();
-            several(body.changes, |one| change(&one, &head))?
+            parse_each_ref(body.changes, |one| parse_ref_change(&one, &head))?
         }
         ("diagnostics:ping", _) => vec![no_run("a ping: the webhook works")],
         (_, Some(action)) => {
-            let (what, to) = pull_request(event, body.pull_request, action, before)?;
+            let (parsed, to) = parse_pull_request(event, body.pull_request, action, before)?;
             // The webhook of a pull request has its repository only here.
             repository.0 = repository.0.or(to);
-            vec![said(event, what, &body.comment.or_empty().text, &sender)]
+            vec![into_review_or_comment(event, parsed, &body.comment.or_empty().text, &sender)]
         }
         (other, None) => {
             let to = body.pull_request.or_empty().to_ref.or_empty().repository;
             repository.0 = repository.0.or(to.0);
-            vec![not_asked_for(other)]
+            vec![unsupported_event(other)]
         }
     };
-    Ok(Read { repository: named(repository), sender, what })
+    Ok(ParsedBody { repository: into_repository(repository), sender, events: parsed })
 }
 
 /// Turns a pull request into a review of it or a comment on it, if that is what the event is about.
-fn said(event: &str, request: What, body: &str, author: &Person) -> What {
+fn into_review_or_comment(event: &str, request: ParsedEvent, body: &str, author: &Person) -> ParsedEvent {
     let commented = |action, request| {
         // The webhook does not say whether the comment is on a changed line.
-        Comment { action, body, url: "", author, is_on_line: false }.on(request)
+        Comment { action, body, url: "", author, is_on_line: false }.to_event(request)
     };
     match event {
         "pr:comment:added" => commented("created", request),
         "pr:comment:edited" => commented("edited", request),
         "pr:comment:deleted" => commented("deleted", request),
-        "pr:reviewer:approved" => reviewed(request, "submitted", "approved", ""),
+        "pr:reviewer:approved" => into_review(request, "submitted", "approved", ""),
         "pr:reviewer:needs_work" | "pr:reviewer:changes_requested" => {
-            reviewed(request, "submitted", "changes_requested", "")
+            into_review(request, "submitted", "changes_requested", "")
         }
-        "pr:reviewer:unapproved" => reviewed(request, "dismissed", "dismissed", ""),
-        _ if event.starts_with("pr:reviewer:") => not_asked_for(event),
+        "pr:reviewer:unapproved" => into_review(request, "dismissed", "dismissed", ""),
+        _ if event.starts_with("pr:reviewer:") => unsupported_event(event),
         _ => request,
     }
 }
 
-fn named(repository: Object<StashRepository>) -> Repository {
+fn into_repository(repository: Object<ServerRepository>) -> Repository {
     repository.0.map(Repository::from).unwrap_or_default()
 }
 
-fn change(change: &Change, head: &ToCommit) -> Result<What, Rejected> {
-    Ok(refs::moved(&change.ref_id, &change.from_hash, &change.to_hash)?.map_or_else(
+fn parse_ref_change(change: &Change, head: &ToCommit) -> Result<ParsedEvent, Rejected> {
+    Ok(refs::parse_ref_update(&change.ref_id, &change.from_hash, &change.to_hash)?.map_or_else(
         |other| other,
         |mut push| {
             if head.id.eq_ignore_ascii_case(&push.after) {
@@ -236,60 +236,60 @@ fn change(change: &Change, head: &ToCommit) -> Result<What, Rejected> {
                 let author = Person::new("", &author.display_name.or(author.name));
                 push.head = Some(Commit::new(&head.message, author));
             }
-            What::Event(Event::Push(push))
+            ParsedEvent::Event(Event::Push(push))
         },
     ))
 }
 
-type OfRepository = Option<StashRepository>;
+type TargetRepository = Option<ServerRepository>;
 
-fn pull_request(
+fn parse_pull_request(
     event: &str,
-    request: Object<StashPullRequest>,
+    request: Object<ServerPullRequest>,
     action: Action,
     before: String,
-) -> Result<(What, OfRepository), Rejected> {
+) -> Result<(ParsedEvent, TargetRepository), Rejected> {
     let Some(pr) = request.0 else { return Ok((no_pull_request(event), None)) };
     let Some(number) = pr.id.0 else { return Ok((no_pull_request(event), None)) };
     let (from, to) = (pr.from_ref.or_empty(), pr.to_ref.or_empty());
     let ids = [&from, &to].map(|one| one.repository.0.as_ref().and_then(|repository| repository.id.0));
-    let what = What::Event(Event::PullRequest(Box::new(PullRequest {
+    let parsed = ParsedEvent::Event(Event::PullRequest(Box::new(PullRequest {
         action,
         number,
-        title: line(&pr.title),
+        title: title_line(&pr.title),
         body: pr.description.into_string(),
         labels: Vec::new(),
         label: String::new(),
         author: pr.author.or_empty().user.or_empty().into(),
-        head: side(&from)?,
-        base: side(&to)?,
+        head: parse_side(&from)?,
+        base: parse_side(&to)?,
         from_fork: ids[0].is_none() || ids[0] != ids[1],
         draft: pr.draft.0 == Some(true),
         merged: &*pr.state == "MERGED",
         before,
         fetch_ref: format!("refs/pull-requests/{number}/from"),
     })));
-    Ok((what, to.repository.0))
+    Ok((parsed, to.repository.0))
 }
 
-fn side(side: &StashRef) -> Result<Side, Rejected> {
+fn parse_side(side: &ServerRef) -> Result<Side, Rejected> {
     let branch = side.id.strip_prefix("refs/heads/").unwrap_or(&side.id);
-    refs::branch(branch)?;
+    refs::check_branch_name(branch)?;
     Ok(Side {
         branch: branch.to_owned(),
-        commit: CommitId::read(&side.latest_commit).or_empty(),
-        repository: side.repository.0.as_ref().map(StashRepository::name).unwrap_or_default(),
+        commit: CommitId::parse(&side.latest_commit).or_empty(),
+        repository: side.repository.0.as_ref().map(ServerRepository::name).unwrap_or_default(),
     })
 }
 
 /// Builds the request for a build status of a repository, as supported since version 7.4. The URL is required
 /// and has at most 450 characters.
-pub(crate) fn status(status: &Status<'_>) -> Result<Request, Unsendable> {
+pub(crate) fn status_request(status: &Status<'_>) -> Result<Request, RequestError> {
     let Some((project, repository)) = status.repository.split_once('/') else {
-        return Err(status::field("repository", "PROJECT/name"));
+        return Err(status::invalid_field("repository", "PROJECT/name"));
     };
     if status.target_url.len() > 450 {
-        return Err(status::field("target_url", "at most 450 bytes"));
+        return Err(status::invalid_field("target_url", "at most 450 bytes"));
     }
     let state = match status.state {
         State::Pending | State::Running => "INPROGRESS",
@@ -298,13 +298,13 @@ pub(crate) fn status(status: &Status<'_>) -> Result<Request, Unsendable> {
         State::Cancelled => "CANCELLED",
     };
     let body = json!({
-        "key": status::name(status.context, 255),
+        "key": status::shorten_unique(status.context, 255),
         "state": state,
-        "name": status::name(status.context, 255),
+        "name": status::shorten_unique(status.context, 255),
         "description": shorten(status.description, 255),
         "url": status.target_url,
     });
-    let (project, repository) = (status::part(project), status::part(repository));
+    let (project, repository) = (status::encode_segment(project), status::encode_segment(repository));
     let path = format!("/projects/{project}/repos/{repository}/commits/{}/builds", status.commit);
     Ok(status::post(status, &path, "Bearer", "application/json", &body))
 }

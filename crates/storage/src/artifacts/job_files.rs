@@ -1,4 +1,4 @@
-//! The files of a job by the paths that the job uses. Blocking.
+//! Opens a job's files by the paths that the job sees. Blocking.
 //!
 //! Links are resolved here and never by the kernel, which would look up their targets on the node's machine.
 
@@ -14,7 +14,7 @@ use rustix::io::Errno;
 
 use super::{Error, Layout, Stage, io_error};
 
-/// Links on the way to one file, as in Linux.
+/// The most links to follow for one path, as in Linux.
 pub(super) const MAX_LINKS: usize = 40;
 
 pub struct View {
@@ -85,7 +85,7 @@ impl View {
             } else if !may_leave {
                 return Ok(Target::Outside);
             }
-            match self.look(&at) {
+            match self.stat_and_read_link(&at) {
                 Ok((stat, None)) => found = Some(stat),
                 Ok(_) if links == MAX_LINKS => return Ok(Target::Loop),
                 Ok((_, Some(target))) => {
@@ -102,7 +102,7 @@ impl View {
     }
 
     /// What is at a path, and its target if it is a link.
-    fn look(&self, path: &Path) -> io::Result<(Stat, Option<PathBuf>)> {
+    fn stat_and_read_link(&self, path: &Path) -> io::Result<(Stat, Option<PathBuf>)> {
         let it = self.open_path(path, OFlags::PATH | OFlags::NOFOLLOW)?;
         let stat = statat(&it, "", AtFlags::EMPTY_PATH | AtFlags::SYMLINK_NOFOLLOW)?;
         if FileType::from_raw_mode(stat.st_mode) != FileType::Symlink {

@@ -1,9 +1,9 @@
-//! What a course reports while it runs and at its end.
+//! The notices, annotations and result that the sequencer reports.
 
 use domain::{Annotation, Level, Outcome, limits};
 
 /// Bytes reserved for the annotation with the URL of the job's environment.
-const MAX_OF_ENVIRONMENT: usize = 4096;
+const ENVIRONMENT_URL_RESERVE_BYTES: usize = 4096;
 /// Limit for each level.
 const MAX_PER_STEP: usize = 10;
 
@@ -18,7 +18,7 @@ pub enum Note {
     Detached { step: u16 },
     /// The script that starts now, with the values of its expressions.
     Script { step: u16, text: String },
-    /// The step's display name was an expression and has been evaluated. It is whole, so that secrets can be found in it.
+    /// The step's evaluated display name. It is not truncated, so that secrets in it can be masked.
     Named { step: u16, name: String },
     /// A line for the step's log.
     Said {
@@ -51,20 +51,20 @@ pub struct End {
 /// Annotations of all steps, within limits.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Annotations {
-    pub(super) kept: Vec<Annotation>,
+    pub(super) entries: Vec<Annotation>,
     counts: Vec<(u16, Level, usize)>,
     bytes: usize,
 }
 
 impl Annotations {
     /// Adds an annotation without checking the limits.
-    pub(super) fn put(&mut self, annotation: Annotation) {
+    pub(super) fn add_unchecked(&mut self, annotation: Annotation) {
         self.bytes += annotation.message.len() + annotation.title.len() + annotation.file.len();
-        self.kept.push(annotation);
+        self.entries.push(annotation);
     }
 
     /// Adds a message of Troupe about a step, if there is room.
-    pub(super) fn note(&mut self, step: u16, level: Level, message: String) {
+    pub(super) fn add_message(&mut self, step: u16, level: Level, message: String) {
         let (title, file, line, column) = (String::new(), String::new(), 0, 0);
         self.add(step, Annotation { level, message, title, file, line, column, step });
     }
@@ -78,12 +78,12 @@ impl Annotations {
             self.counts.len() - 1
         });
         self.counts[at].2 += 1;
-        let told = annotation.message.len() + annotation.title.len() + annotation.file.len();
+        let size = annotation.message.len() + annotation.title.len() + annotation.file.len();
         // Keep room for the annotation with the URL of the environment.
-        let room = self.kept.len() + 1 < limits::MAX_ANNOTATIONS
-            && self.bytes + told + MAX_OF_ENVIRONMENT <= limits::MAX_ANNOTATION_BYTES;
+        let room = self.entries.len() + 1 < limits::MAX_ANNOTATIONS
+            && self.bytes + size + ENVIRONMENT_URL_RESERVE_BYTES <= limits::MAX_ANNOTATION_BYTES;
         if self.counts[at].2 <= MAX_PER_STEP && room {
-            self.put(Annotation { step, ..annotation });
+            self.add_unchecked(Annotation { step, ..annotation });
         }
     }
 }
