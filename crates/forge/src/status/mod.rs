@@ -2,17 +2,18 @@
 //!
 //! Pure. The format of each forge is in the module of that forge.
 
-mod answer;
+mod dispatch;
+mod response;
 
 use std::fmt;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
-use crate::refs::CommitId;
-use crate::{Forge, bitbucket, gitea, github, gitlab, stash};
+use crate::Forge;
 
-pub use answer::{Next, next};
+pub use dispatch::request;
+pub use response::{Next, next};
 
 /// The state of the build of a commit. Not every forge distinguishes all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -34,7 +35,7 @@ pub struct Status<'a> {
     /// (Gitea, Forgejo), `https://HOST/api/v4` (GitLab), `https://api.bitbucket.org/2.0`,
     /// `https://HOST/rest/api/latest` (Data Center).
     pub api_url: &'a str,
-    /// The repository's name on the forge ([`crate::Repository::name`]).
+    /// The repository's name on the forge ([`crate::Repository::shorten_unique`]).
     pub repository: &'a str,
     /// 40 or 64 hexadecimal digits.
     pub commit: &'a str,
@@ -55,7 +56,7 @@ pub struct Request {
     /// GET, POST or DELETE.
     pub method: &'static str,
     pub url: String,
-    /// Include the token.
+    /// These contain the token.
     pub headers: Vec<(&'static str, String)>,
     /// JSON.
     pub body: String,
@@ -72,47 +73,15 @@ impl fmt::Debug for Request {
 
 /// Why no request can be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unsendable {
+pub enum RequestError {
     #[error("{} has no commit statuses", .forge.as_str())]
     NoStatuses { forge: Forge },
     #[error("{field}: expected {expected}")]
     Field { field: &'static str, expected: &'static str },
 }
 
-/// Builds the request for a status.
-pub fn request(status: &Status<'_>) -> Result<Request, Unsendable> {
-    if CommitId::read(status.commit).or_empty().is_empty() {
-        return Err(field("commit", "40 or 64 hexadecimal digits"));
-    }
-    let web = |url: &str| url.starts_with("https://") || url.starts_with("http://");
-    if !web(status.api_url) {
-        return Err(field("api_url", "http:// or https://"));
-    }
-    if !web(status.target_url) {
-        return Err(field("target_url", "http:// or https://"));
-    }
-    if status.token.is_empty() || !status.token.bytes().all(|b| b.is_ascii_graphic()) {
-        return Err(field("token", "letters, digits and signs without spaces"));
-    }
-    if status.context.trim().is_empty() {
-        return Err(field("context", "a name"));
-    }
-    let parts: Vec<&str> = status.repository.split('/').collect();
-    if parts.len() < 2 || parts.iter().any(|part| ["", ".", ".."].contains(part)) {
-        return Err(field("repository", "owner/name"));
-    }
-    match status.forge {
-        Forge::GitHub => Ok(github::status(status)),
-        Forge::Gitea | Forge::Forgejo => Ok(gitea::status(status)),
-        Forge::GitLab => Ok(gitlab::status(status)),
-        Forge::Bitbucket => Ok(bitbucket::status(status)),
-        Forge::BitbucketDataCenter => stash::status(status),
-        forge @ (Forge::Gogs | Forge::Generic) => Err(Unsendable::NoStatuses { forge }),
-    }
-}
-
-pub(crate) fn field(field: &'static str, expected: &'static str) -> Unsendable {
-    Unsendable::Field { field, expected }
+pub(crate) fn invalid_field(field: &'static str, expected: &'static str) -> RequestError {
+    RequestError::Field { field, expected }
 }
 
 /// Builds a POST with a JSON body. GitHub refuses requests without a user agent.
@@ -137,31 +106,23 @@ pub(crate) fn post(
 }
 
 /// The characters that may stay unencoded in a path.
-const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Encodes text as one segment of a path.
-pub(crate) fn part(text: &str) -> String {
-    utf8_percent_encode(text, IN_PATH).to_string()
+pub(crate) fn encode_segment(text: &str) -> String {
+    utf8_percent_encode(text, PATH_ESCAPES).to_string()
 }
 
 /// Encodes a repository's name as several segments of a path.
-pub(crate) fn parts(repository: &str) -> String {
-    repository.split('/').map(part).collect::<Vec<_>>().join("/")
+pub(crate) fn encode_path(repository: &str) -> String {
+    repository.split('/').map(encode_segment).collect::<Vec<_>>().join("/")
 }
 
-/// Cuts a text to `most` characters. An ellipsis marks the cut.
-pub(crate) fn cut(text: &str, most: usize) -> String {
-    if text.chars().count() <= most {
-        return text.to_owned();
-    }
-    text.chars().take(most - 1).chain(['\u{2026}']).collect()
-}
-
-/// Cuts a name to `most` characters (at least 17) and keeps it unique by a digest.
-pub(crate) fn name(text: &str, most: usize) -> String {
-    if text.chars().count() <= most {
+/// Cuts a name to `max_chars` characters (at least 17) and keeps it unique by a digest.
+pub(crate) fn shorten_unique(text: &str, max_chars: usize) -> String {
+    if text.chars().count() <= max_chars {
         return text.to_owned();
     }
     let digest = hex::encode(&Sha256::digest(text)[..8]);
-    text.chars().take(most - 17).chain(['-']).chain(digest.chars()).collect()
+    text.chars().take(max_chars - 17).chain(['-']).chain(digest.chars()).collect()
 }

@@ -7,7 +7,6 @@ use workflow::steps::commands::{self, Command};
 
 /// Enough for a path and the word after it.
 const HEAD_BYTES: usize = 256;
-const ESCAPE: u8 = 0x1b;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
@@ -30,14 +29,13 @@ impl Severity {
             },
             _ => {
                 let head = &line[..line.len().min(HEAD_BYTES)];
-                let level = if head.contains(&ESCAPE) { guess(&without_escapes(head)) } else { guess(head) };
-                level.map(Self::Guessed)
+                guess_level(&common::ansi::strip(head)).map(Self::Guessed)
             }
         }
     }
 }
 
-fn guess(head: &[u8]) -> Option<Level> {
+fn guess_level(head: &[u8]) -> Option<Level> {
     let (first, rest) = first_word(head);
     let error_if = |is_error: bool| is_error.then_some(Level::Error);
     match first {
@@ -48,12 +46,12 @@ fn guess(head: &[u8]) -> Option<Level> {
         b"npm" => error_if(matches!(first_word(rest).0, b"ERR!" | b"error")),
         b"thread" => error_if(rest.windows(12).any(|words| words == b" panicked at")),
         // The first word may also be a place in the sources, or the name of a program.
-        [label @ .., b':'] => of_label(label).or_else(|| of_label(first_word(rest).0)),
+        [label @ .., b':'] => level_from_label(label).or_else(|| level_from_label(first_word(rest).0)),
         _ => None,
     }
 }
 
-fn of_label(word: &[u8]) -> Option<Level> {
+fn level_from_label(word: &[u8]) -> Option<Level> {
     match word.strip_suffix(b":").unwrap_or(word) {
         b"error" | b"ERROR" | b"fatal" | b"FATAL" | b"FAIL" | b"FAILED" | b"panic" => Some(Level::Error),
         b"warning" | b"Warning" | b"WARNING" => Some(Level::Warning),
@@ -64,17 +62,6 @@ fn of_label(word: &[u8]) -> Option<Level> {
 fn first_word(text: &[u8]) -> (&[u8], &[u8]) {
     let text = text.trim_ascii_start();
     text.split_at(text.iter().position(|byte| *byte <= b' ').unwrap_or(text.len()))
-}
-
-/// Sequences for colours end with a letter.
-fn without_escapes(text: &[u8]) -> Vec<u8> {
-    let (mut plain, mut within) = (text.to_vec(), false);
-    plain.retain(|byte| {
-        let is_hidden = within || *byte == ESCAPE;
-        within = is_hidden && !byte.is_ascii_alphabetic();
-        !is_hidden
-    });
-    plain
 }
 
 #[cfg(test)]

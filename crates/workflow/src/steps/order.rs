@@ -1,15 +1,15 @@
-//! The input of a course, and the orders it returns.
+//! The input of a sequencer, and the orders it returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use domain::{ActionSource, JobSpec, Native, Variables};
+use domain::{Action, ActionSource, JobSpec, LateAction, Native, Variables};
+use serde::{Deserialize, Serialize};
 
-use super::end::End;
-use super::late::Wanted;
+use super::report::End;
 use crate::expression::Value;
 
-/// Everything a course needs to know about its job.
+/// Everything a sequencer needs to know about its job.
 #[derive(Debug, Clone)]
 pub struct Given {
     pub spec: Arc<JobSpec>,
@@ -22,7 +22,7 @@ pub struct Given {
     /// The directory of a Node.js, as the steps see it, without the major version at its end.
     pub node: String,
     /// `github`, `runner`, `matrix`, `strategy`, `inputs`, `needs`, `secrets` and `vars`, by name. Missing
-    /// ones are null. The course adds `env`, `steps` and `job.status`.
+    /// ones are null. The sequencer adds `env`, `steps` and `job.status`.
     pub contexts: Vec<(String, Value)>,
     /// Environment variables that no step can change.
     pub facts: Variables,
@@ -52,7 +52,7 @@ pub struct Order {
     pub stopping: bool,
     /// Milliseconds. 0 if the step has no timeout.
     pub timeout_ms: u64,
-    /// Nothing follows, however this ends.
+    /// No order follows this one, whatever its outcome.
     pub last: bool,
     pub mode: Mode,
     pub what: What,
@@ -139,4 +139,27 @@ impl Order {
         let found = env.iter().rfind(|(name, _)| name == "ACTIONS_ALLOW_UNSECURE_COMMANDS");
         found.is_some_and(|(_, value)| value.trim().eq_ignore_ascii_case("true"))
     }
+}
+
+/// An action that the caller must read. See [`crate::late_action`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wanted {
+    /// Identifies the step.
+    pub step: Vec<usize>,
+    pub late: LateAction,
+    /// The inputs of a built-in action, not yet evaluated.
+    pub inputs: Variables,
+}
+
+/// The result of looking up an action.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Found {
+    /// The workspace has the same file as the commit.
+    Unchanged,
+    /// The workspace has no action there.
+    Absent,
+    /// A different action, whose files and runtime are ready.
+    Other(Box<Action>),
+    /// Why the action cannot be used.
+    Unusable(String),
 }
