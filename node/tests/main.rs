@@ -30,6 +30,7 @@ mod doors;
 mod events;
 mod hooks;
 mod interfaces;
+mod manual;
 mod members;
 mod openapi;
 mod openapi_answers;

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints all Python files with ruff, and checks the types of those outside tests with mypy.
-# scripts/dev/lint-python/untyped.txt lists the files that mypy leaves out.
+# unlinted.txt and untyped.txt in scripts/dev/lint-python list the files that each leaves out.
 #
 # Environment:
 #   TROUPE_BUILD_CACHE   where ruff and mypy are installed (default: troupe in XDG_CACHE_HOME, or in ~/.cache)
@@ -15,7 +15,7 @@ source scripts/dev/lint-files.sh
 
 install_python_packages linters "$SETTINGS/requirements.txt"
 
-mapfile -t files < <(unlisted_files /dev/null '*.py')
+mapfile -t files < <(unlisted_files "$SETTINGS/unlinted.txt" '*.py')
 "$VENV/bin/ruff" check --no-cache -- "${files[@]}"
 
 # One file at a time, because mypy refuses two scripts with the same name.
