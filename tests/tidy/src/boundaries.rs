@@ -1,4 +1,4 @@
-//! What crates and modules must never name: the "Never" list of `docs/architecture.md`, section 1.
+//! What crates and modules must never name: the "Never" list of `docs/internals/architecture.md`.
 
 use crate::source::{code_only, line_of, without_tests};
 use crate::tree::File;

@@ -1,4 +1,4 @@
-//! Checks manifests: which crates may depend on which (the diagram in `docs/architecture.md`, section 1), and
+//! Checks manifests: which crates may depend on which (the diagram in `docs/internals/architecture.md`), and
 //! settings that every manifest must have.
 
 use crate::tree::File;
@@ -195,7 +195,7 @@ pub fn arrows(file: &File) -> Vec<Violation> {
     };
     let Some((_, allowed)) = ARROWS.iter().find(|(name, _)| *name == krate) else {
         return fail(
-            "is a new crate: add its allowed dependencies to docs/architecture.md and tests/tidy".to_owned(),
+            "is a new crate: add its allowed dependencies to docs/internals/architecture.md and tests/tidy".to_owned(),
         );
     };
     let never = NEVER.iter().find(|(name, _)| *name == krate).map_or(&[][..], |(_, list)| list);
