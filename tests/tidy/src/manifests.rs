@@ -195,7 +195,8 @@ pub fn arrows(file: &File) -> Vec<Violation> {
     };
     let Some((_, allowed)) = ARROWS.iter().find(|(name, _)| *name == krate) else {
         return fail(
-            "is a new crate: add its allowed dependencies to docs/internals/architecture.md and tests/tidy".to_owned(),
+            "is a new crate: add its allowed dependencies to docs/internals/architecture.md and tests/tidy"
+                .to_owned(),
         );
     };
     let never = NEVER.iter().find(|(name, _)| *name == krate).map_or(&[][..], |(_, list)| list);
