@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use domain::{ClusterState, Right, Timestamp, TokenId};
+use expansion::clock::now;
 use raft_store::{Bearer, Store};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::now;
 use super::problem::{Code, Problem};
 use super::request::Request;
 
@@ -34,38 +34,27 @@ pub fn hash(secret: &str) -> [u8; 32] {
     Sha256::digest(secret.as_bytes()).into()
 }
 
-/// Checks that the request's token has the needed right. `what` names the operation in the log, which must
-/// not contain text from strangers.
-///
-/// # Errors
-/// 401 without a valid token, 403 if its right is not enough.
-pub fn check(
-    state: &ClusterState,
-    request: &Request,
-    needed: Right,
-    what: &'static str,
-    now: Timestamp,
-) -> Result<Caller, Problem> {
+/// The secret in the request's `Authorization` header.
+pub(crate) fn bearer_secret<'a>(request: &'a Request, what: &str) -> Result<&'a str, Problem> {
     let header = request
         .header("authorization")
         .ok_or_else(|| denied(what, "no token: send Authorization: Bearer TOKEN"))?;
     // The name of the scheme is case-insensitive (RFC 9110, section 11.1).
     let bearer = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
     let (_, secret) = bearer.ok_or_else(|| denied(what, "the Authorization header is not Bearer TOKEN"))?;
-    check_secret(state, secret, needed, what, now)
+    Ok(secret)
 }
 
-fn denied(what: &'static str, why: &str) -> Problem {
+fn denied(what: &str, why: &str) -> Problem {
     tracing::info!(what, why, "refused a request without a valid token");
     Problem::new(Code::Unauthorized, why)
 }
 
-/// Like [`check`], for a secret that came another way.
-pub fn check_secret(
+pub(crate) fn check_secret(
     state: &ClusterState,
     secret: &str,
     needed: Right,
-    what: &'static str,
+    what: &str,
     now: Timestamp,
 ) -> Result<Caller, Problem> {
     let bearer = Bearer::new(secret.trim());

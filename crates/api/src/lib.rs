@@ -2,130 +2,31 @@
 //! store to the leader.
 
 pub mod archive;
-mod artifacts;
 pub mod auth;
-mod backup;
-mod caches;
+mod call;
 pub mod config;
-mod deliveries;
-mod dispatches;
+mod context;
+pub mod declaration;
 pub mod dto;
-mod environments;
-mod events;
 pub mod health;
-mod hooks;
-mod jobs;
 pub mod logs;
-mod members;
-mod nodes;
-mod notifications;
 mod openapi;
+pub mod operations;
 pub mod page;
-mod policy;
 mod problem;
-mod queue;
-mod registration;
-mod repos;
+pub mod query;
 pub mod request;
+pub mod response;
 mod routes;
-mod run_list;
-pub mod runs;
-mod secrets;
-pub mod sessions;
-mod storage;
+mod routing;
+mod services;
 pub mod surviving;
-mod tokens;
-mod variables;
 
-pub use hooks::{WEBHOOKS, readers as hook_readers, room as hook_room};
+pub use declaration::{Operation, Raw};
+pub use expansion::clock::now;
+pub use operations::hooks::{WEBHOOKS, readers as hook_readers, room as hook_room};
+pub use operations::runs::new_run;
 pub use problem::{Code, Problem};
-pub use routes::Api;
+pub use response::Answer;
 pub use routes::route;
-pub use runs::new_run;
-
-use std::fmt::Display;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-use domain::{ClusterState, Timestamp};
-use serde::Serialize;
-use tokio::sync::Semaphore;
-use warp::http::{HeaderValue, StatusCode, header};
-use warp::reply::Response;
-
-pub type Answer = Result<Response, Problem>;
-
-/// This node's clock.
-pub fn now() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    Timestamp(since.as_millis() as u64)
-}
-
-fn json(status: StatusCode, value: &impl Serialize) -> Answer {
-    let body = serde_json::to_vec(value).map_err(internal)?;
-    Ok(json_bytes(status, body))
-}
-
-/// A response with a body that is already JSON.
-fn json_bytes(status: StatusCode, body: impl Into<bytes::Bytes>) -> Response {
-    let mut response = Response::new(body.into().into());
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
-}
-
-/// Runs a search through whole tables away from the threads that answer requests.
-pub async fn scan<T: Send + 'static>(
-    state: &Arc<ClusterState>,
-    search: impl FnOnce(&ClusterState) -> T + Send + 'static,
-) -> Result<T, Problem> {
-    // Strangers can ask for badges, and must not use up the threads that read logs.
-    static AT_ONCE: Semaphore = Semaphore::const_new(2);
-    let (state, permit) = (Arc::clone(state), AT_ONCE.acquire().await.map_err(internal)?);
-    let search = move || {
-        let _held = permit;
-        Ok(search(&state))
-    };
-    ::storage::blobs::blocking(search).await.map_err(internal)
-}
-
-pub fn internal(error: impl Display) -> Problem {
-    Problem::new(Code::Internal, error.to_string())
-}
-
-/// Resolves when a stream must be interrupted, because its token has ended or may have, or the node stops.
-pub fn stream_interrupted(api: &Api, caller: &auth::Caller) -> impl Future<Output = ()> + Send + 'static {
-    let (shutdown, store, token) = (api.shutdown.clone(), api.store.clone(), caller.token);
-    let (health, patience) = (api.health.clone(), api.http.leaderless_reads());
-    async move {
-        tokio::select! {
-            () = shutdown.cancelled() => {}
-            () = health.until_leaderless_for(patience) => {}
-            () = auth::ended(store, token) => {}
-        }
-    }
-}
-
-/// Makes a stream `Sync`, which warp demands of a response body.
-pub fn shareable<T>(
-    stream: futures::stream::BoxStream<'static, T>,
-) -> impl futures::Stream<Item = T> + Send + Sync {
-    let mut stream = std::sync::Mutex::new(stream);
-    futures::stream::poll_fn(move |context| {
-        stream.get_mut().unwrap_or_else(std::sync::PoisonError::into_inner).as_mut().poll_next(context)
-    })
-}
-
-/// The error for a log or artifact that cannot be read.
-pub fn unavailable(error: std::io::Error) -> Problem {
-    let is_gone = error.kind() == std::io::ErrorKind::NotFound;
-    Problem::new(if is_gone { Code::NotFound } else { Code::OutputUnavailable }, error.to_string())
-}
-
-/// The error for a reply that is not the expected one.
-fn unexpected(reply: domain::Reply) -> Problem {
-    match reply {
-        domain::Reply::Refused(refusal) => refusal.into(),
-        other => Problem::new(Code::Internal, format!("unexpected reply from the state machine: {other:?}")),
-    }
-}
+pub use services::Api;

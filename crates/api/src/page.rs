@@ -1,5 +1,7 @@
 //! Pages of a list: `limit` from 1 to 500, and `cursor`, the last id of the previous page.
 
+use std::ops::Bound;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,24 +15,32 @@ pub const MAX: usize = 500;
 
 /// The page that a request asks for.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted<K> {
+pub struct PageRequest<K> {
     /// Maximum number of entries.
     pub limit: usize,
     /// The last id of the previous page.
     pub cursor: Option<K>,
 }
 
-impl<K: std::str::FromStr<Err: std::fmt::Display>> Wanted<K> {
+impl<K: std::str::FromStr<Err: std::fmt::Display>> PageRequest<K> {
     /// Reads the query.
     ///
     /// # Errors
     /// `Invalid`, naming `limit` or `cursor`.
-    pub fn of(request: &Request) -> Result<Self, Problem> {
+    pub fn from_request(request: &Request) -> Result<Self, Problem> {
         let limit = request.param::<usize>("limit")?.unwrap_or(DEFAULT);
         if !(1..=MAX).contains(&limit) {
             return Err(Problem::invalid("limit", format!("{limit} is out of range, expected 1 to {MAX}")));
         }
         Ok(Self { limit, cursor: request.param("cursor")? })
+    }
+
+    /// The upper bound of a page in a list that is sorted newest first.
+    pub fn end(&self) -> Bound<K>
+    where
+        K: Copy,
+    {
+        self.cursor.map_or(Bound::Unbounded, Bound::Excluded)
     }
 }
 
@@ -45,6 +55,11 @@ pub struct Page<T> {
 }
 
 impl<T> Page<T> {
+    /// The only page of a list.
+    pub fn complete(items: Vec<T>) -> Self {
+        Self { items, next: None }
+    }
+
     /// Takes up to `limit` entries from those that follow the cursor.
     pub fn take<K: std::fmt::Display>(limit: usize, mut entries: impl Iterator<Item = (K, T)>) -> Self {
         let (mut items, mut last) = (Vec::new(), None);

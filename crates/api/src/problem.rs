@@ -1,8 +1,8 @@
 //! The errors of the API: a closed set of codes, each with one HTTP status and one CLI exit code, sent as
 //! problem+json.
 
-use domain::Refusal;
-use raft_store::ProposeError;
+use domain::{Refusal, Reply};
+use raft_store::{MembersError, ProposeError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use warp::http::{HeaderValue, StatusCode, header};
@@ -74,7 +74,7 @@ impl Code {
     }
 
     /// The name as it is sent.
-    pub(super) fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         serde_json::to_value(self).ok().and_then(|name| Some(name.as_str()?.to_owned())).unwrap_or_default()
     }
 
@@ -101,7 +101,7 @@ impl Code {
     }
 
     /// Seconds to wait before trying again.
-    pub(super) fn retry_after(self) -> Option<&'static str> {
+    pub(crate) fn retry_after(self) -> Option<&'static str> {
         match self {
             Self::QueueFull | Self::Unavailable | Self::OutcomeUnknown | Self::OutputUnavailable => Some("2"),
             // Someone has to free disk space first.
@@ -143,6 +143,23 @@ impl Problem {
         Self::new(Code::NotFound, format!("no {what} {id}"))
     }
 
+    pub fn internal(error: impl std::fmt::Display) -> Self {
+        Self::new(Code::Internal, error.to_string())
+    }
+
+    /// The error for a log or artifact that cannot be read.
+    pub(crate) fn unreadable_output(error: std::io::Error) -> Self {
+        let is_gone = error.kind() == std::io::ErrorKind::NotFound;
+        Self::new(if is_gone { Code::NotFound } else { Code::OutputUnavailable }, error.to_string())
+    }
+
+    pub(crate) fn unexpected_reply(reply: Reply) -> Self {
+        match reply {
+            Reply::Refused(refusal) => refusal.into(),
+            other => Self::internal(format!("unexpected reply from the state machine: {other:?}")),
+        }
+    }
+
     #[must_use]
     pub fn into_response(self) -> Response {
         let body = serde_json::to_vec(&self).unwrap_or_default();
@@ -157,6 +174,13 @@ impl Problem {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"troupe\""));
         }
         response
+    }
+}
+
+pub(crate) fn expect_done(reply: Reply) -> Result<(), Problem> {
+    match reply {
+        Reply::Done => Ok(()),
+        other => Err(Problem::unexpected_reply(other)),
     }
 }
 
@@ -190,5 +214,26 @@ impl From<ProposeError> for Problem {
             ProposeError::Denied { .. } => Code::Forbidden,
         };
         Self::new(code, error.to_string())
+    }
+}
+
+impl From<MembersError> for Problem {
+    fn from(error: MembersError) -> Self {
+        let code = match error {
+            MembersError::Unavailable => Code::Unavailable,
+            MembersError::Unknown => Code::OutcomeUnknown,
+            MembersError::NotFound { .. } => Code::NotFound,
+            MembersError::Refused { .. } => Code::Conflict,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+impl From<notify::Error> for Problem {
+    fn from(error: notify::Error) -> Self {
+        match error {
+            notify::Error::Invalid { field, why } => Self::invalid(field, why),
+            notify::Error::NoKey(error) => Self::new(Code::Conflict, error.to_string()),
+        }
     }
 }

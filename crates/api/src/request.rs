@@ -10,7 +10,6 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use warp::http::{HeaderMap, Method, header};
 
-use super::openapi::Captured;
 use super::problem::{Code, Problem};
 
 /// Limits the memory used by the bodies of all requests except webhooks, in bytes.
@@ -34,6 +33,17 @@ pub fn boxed<B: Buf + 'static>(
     body: impl Stream<Item = Result<B, warp::Error>> + Send + Sync + 'static,
 ) -> Body {
     Box::pin(body.map(|part| part.map(|mut part| part.copy_to_bytes(part.remaining()))))
+}
+
+/// The values in a request's path for the names in the operation's path.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Captured(pub(crate) Vec<(&'static str, String)>);
+
+impl Captured {
+    /// The value for a name; empty if the path has no such name.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        self.0.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+    }
 }
 
 /// A request whose body has not been read yet.

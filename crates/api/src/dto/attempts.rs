@@ -1,6 +1,6 @@
 //! Attempts, their steps, artifacts and annotations as the API shows them.
 
-use domain::{Attempt, AttemptId, ClusterState, JobId, JobSpec, limits};
+use domain::{Attempt, AttemptId, ClusterState, JobId, JobSpec};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use storage::artifacts::Entry;
@@ -44,16 +44,11 @@ pub struct AttemptView {
 
 impl AttemptView {
     #[must_use]
-    pub fn of(
-        state: &ClusterState,
-        id: AttemptId,
-        attempt: &Attempt,
-        (artifacts, artifacts_incomplete): (Vec<ArtifactView>, bool),
-    ) -> Self {
-        let names = step_names(state, id.job);
+    pub fn of(state: &ClusterState, id: AttemptId, attempt: &Attempt) -> Self {
+        let specs = step_specs(state, id.job);
         let step = |(index, step): (usize, &domain::StepResult)| StepView {
             name: match step.name.is_empty() {
-                true => names.get(index).cloned().unwrap_or_default(),
+                true => specs.get(index).map(|spec| spec.name.clone()).unwrap_or_default(),
                 false => step.name.clone(),
             },
             exit_code: step.exit_code,
@@ -72,18 +67,11 @@ impl AttemptView {
             outcome: attempt.outcome.map(outcome),
             reason: attempt.reason.to_string(),
             steps: attempt.steps.iter().enumerate().map(step).collect(),
-            artifacts,
-            artifacts_incomplete,
+            artifacts: Vec::new(),
+            artifacts_incomplete: false,
             log_bytes: attempt.log_bytes,
         }
     }
-}
-
-/// The names of a job's steps, from its specification.
-fn step_names(state: &ClusterState, job: JobId) -> Vec<String> {
-    let bytes = state.specs.get(&job).map(|spec| &spec.0);
-    let spec = bytes.and_then(|bytes| codec::decode::<JobSpec>(bytes, limits::MAX_SPEC_BYTES).ok());
-    spec.into_iter().flat_map(|spec| spec.steps).map(|step| step.name).collect()
 }
 
 /// A step of an attempt.
@@ -121,6 +109,13 @@ pub struct ArtifactView {
     /// Unix permissions as a number, such as 493 for `rwxr-xr-x`; null if the file was stored without them.
     #[serde(default)]
     pub mode: Option<u32>,
+}
+
+/// The steps in a job's specification. Empty if it cannot be decoded, which is logged.
+pub(crate) fn step_specs(state: &ClusterState, job: JobId) -> Vec<domain::StepSpec> {
+    let spec = codec::job_spec::<JobSpec>(state, job)
+        .inspect_err(|error| tracing::warn!(%job, %error, "cannot decode the specification of a job"));
+    spec.ok().flatten().map(|spec| spec.steps).unwrap_or_default()
 }
 
 impl ArtifactView {

@@ -168,7 +168,7 @@ pub struct ClusterView {
 
 impl ClusterView {
     #[must_use]
-    pub fn of((index, state): (u64, &ClusterState), status: &Status, is_led: bool) -> Self {
+    pub fn of(state: &ClusterState, index: u64, status: &Status, is_led: bool) -> Self {
         let leader = status.leadership.leader.as_ref().filter(|_| is_led).map(|(id, _)| NodeId(*id));
         let names = |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect();
         Self {

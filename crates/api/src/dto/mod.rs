@@ -28,6 +28,7 @@ mod words;
 mod workflows;
 
 pub use actors::{ActorState, ActorView};
+pub(crate) use attempts::step_specs;
 pub use attempts::{AnnotationView, ArtifactView, AttemptView, RunArtifactView, StepView};
 pub use caches::{CacheCursor, CacheView, CachesRemoved, NoCacheCursor};
 pub use cluster::{

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Submit, by_name, is_default};
-use crate::Problem;
+use crate::problem::Problem;
 
 /// What a job asks of its node, besides labels.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

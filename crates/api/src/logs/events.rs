@@ -20,7 +20,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// Neighbouring frames share an event up to this size.
 const EVENT_BYTES: usize = 32 * 1024;
 
-pub(super) struct Events {
+pub(crate) struct Events {
     steps: Steps,
     timestamps: bool,
     /// The time that was last sent.
@@ -32,12 +32,12 @@ pub(super) struct Events {
 }
 
 impl Events {
-    pub(super) fn new(steps: Steps, timestamps: bool) -> Self {
+    pub(crate) fn new(steps: Steps, timestamps: bool) -> Self {
         Self { steps, timestamps, time: None, noticed: false, pending: Vec::new(), end: 0 }
     }
 
     /// `start` is the first offset, if the client cannot know it.
-    pub(super) fn stream(
+    pub(crate) fn stream(
         mut self,
         mut frames: ByteStream,
         start: Option<u64>,

@@ -2,36 +2,42 @@
 
 use std::time::Duration;
 
-use domain::{AttemptId, JobSpec, StepResult, limits};
+use domain::{AttemptId, StepResult, TokenId};
 use raft_store::Store;
 
 use crate::problem::Problem;
+use crate::query::Queries;
 
 /// A step's event waits this long for its computed name, which travels through the cluster state.
 const NAME_PATIENCE: Duration = Duration::from_millis(250);
 /// Steps listed in an error.
 const MAX_LISTED: usize = 30;
 
-pub(super) struct Steps {
+pub(crate) struct Steps {
     store: Store,
+    viewer: TokenId,
     attempt: AttemptId,
     /// As in the workflow file.
     written: Vec<String>,
 }
 
 impl Steps {
-    pub(super) fn of(store: &Store, attempt: AttemptId) -> Self {
-        let state = store.state();
-        let spec = state
-            .specs
-            .get(&attempt.job)
-            .and_then(|spec| codec::decode::<JobSpec>(&spec.0, limits::MAX_SPEC_BYTES).ok());
-        let written = spec.into_iter().flat_map(|spec| spec.steps).map(|step| step.name).collect();
-        Self { store: store.clone(), attempt, written }
+    pub(crate) fn new(store: &Store, viewer: TokenId, attempt: AttemptId) -> Self {
+        let specs = Queries::new(store.state(), Some(viewer)).step_specs(attempt.job);
+        Self {
+            store: store.clone(),
+            viewer,
+            attempt,
+            written: specs.into_iter().map(|step| step.name).collect(),
+        }
+    }
+
+    fn queries(&self) -> Queries {
+        Queries::new(self.store.state(), Some(self.viewer))
     }
 
     /// The name of a step that has started or ended.
-    pub(super) async fn name(&self, step: u16) -> String {
+    pub(crate) async fn name(&self, step: u16) -> String {
         let index = usize::from(step);
         if self.known_name(index).contains("${{") {
             let mut applied = self.store.applied();
@@ -42,24 +48,23 @@ impl Steps {
     }
 
     /// The index of the step with this number or name.
-    pub(super) fn find(&self, wanted: &str) -> Result<u16, Problem> {
+    pub(crate) fn find(&self, wanted: &str) -> Result<u16, Problem> {
         let names: Vec<_> = (0..self.written.len()).map(|index| self.known_name(index)).collect();
         find(&names, wanted).map(|index| index as u16).map_err(|why| Problem::invalid("step", why))
     }
 
     fn awaits_report(&self, index: usize) -> bool {
         let is_reported = |step: &StepResult| step.started_at.0 > 0 || step.outcome.is_some();
-        let state = self.store.state();
-        state
-            .attempts
-            .get(&self.attempt)
+        let queries = self.queries();
+        queries
+            .attempt(self.attempt)
             .is_some_and(|one| one.outcome.is_none() && !one.steps.get(index).is_some_and(is_reported))
     }
 
     fn known_name(&self, index: usize) -> String {
-        let state = self.store.state();
+        let queries = self.queries();
         let computed =
-            state.attempts.get(&self.attempt).and_then(|attempt| Some(&attempt.steps.get(index)?.name));
+            queries.attempt(self.attempt).and_then(|attempt| Some(&attempt.steps.get(index)?.name));
         computed.filter(|name| !name.is_empty()).or(self.written.get(index)).cloned().unwrap_or_default()
     }
 }

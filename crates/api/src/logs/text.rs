@@ -31,7 +31,7 @@ impl Stamps {
 }
 
 /// What people see of a frame. The first frame with dropped output becomes a notice.
-pub(super) fn output<'a>(frame: &FrameRef<'a>, noticed: &mut bool) -> Cow<'a, [u8]> {
+pub(crate) fn output<'a>(frame: &FrameRef<'a>, noticed: &mut bool) -> Cow<'a, [u8]> {
     if !matches!(frame.note, Some(Content::Dropped(_))) || std::mem::replace(noticed, true) {
         return frame.output.into();
     }
@@ -41,7 +41,7 @@ pub(super) fn output<'a>(frame: &FrameRef<'a>, noticed: &mut bool) -> Cow<'a, [u
         .into()
 }
 
-pub(super) struct Text {
+pub(crate) struct Text {
     next_offset: u64,
     /// Bytes left until the limit.
     room: u64,
@@ -50,21 +50,21 @@ pub(super) struct Text {
 }
 
 impl Text {
-    pub(super) fn new(from: u64, limit: Option<u64>, timestamps: bool) -> Self {
+    pub(crate) fn new(from: u64, limit: Option<u64>, timestamps: bool) -> Self {
         let stamps = timestamps.then(Stamps::default);
         Self { next_offset: from, room: limit.unwrap_or(u64::MAX), stamps, noticed: false }
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.room == 0
     }
 
-    pub(super) fn next_offset(&self) -> u64 {
+    pub(crate) fn next_offset(&self) -> u64 {
         self.next_offset
     }
 
     /// Returns the text of whole frames, up to the limit.
-    pub(super) fn push(&mut self, frames: &[u8]) -> Vec<u8> {
+    pub(crate) fn push(&mut self, frames: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(frames.len());
         for mut frame in FrameRef::all(frames) {
             frame.output = frame.output.get(..self.room as usize).unwrap_or(frame.output);

@@ -4,7 +4,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value};
 
-use super::operation::SchemaOf;
+use crate::declaration::SchemaFn;
 
 /// Where the document keeps its schemas.
 pub(super) const PLACE: &str = "#/components/schemas/";
@@ -31,11 +31,11 @@ impl Schemas {
         }
     }
 
-    pub(super) fn request(&mut self, of: SchemaOf) -> Value {
+    pub(super) fn request(&mut self, of: SchemaFn) -> Value {
         of(&mut self.requests).to_value()
     }
 
-    pub(super) fn answer(&mut self, of: SchemaOf) -> Value {
+    pub(super) fn answer(&mut self, of: SchemaFn) -> Value {
         of(&mut self.answers).to_value()
     }
 

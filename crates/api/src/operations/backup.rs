@@ -1,0 +1,101 @@
+//! Streams a backup of the running cluster.
+
+use std::io::{self, BufWriter, Write};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use domain::RecordBackup;
+use expansion::clock::now;
+use futures::StreamExt;
+use raft_store::backup::Taken;
+use replication::ClusterStorage;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use warp::http::header;
+
+use crate::call::Call;
+use crate::declaration::parameters::flag;
+use crate::declaration::{Media, Raw, operation};
+use crate::problem::Problem;
+use crate::response::set_header;
+use crate::services::Api;
+use crate::{archive, response};
+
+/// At most this many pieces wait for the reader, each of `PIECE` bytes. This bounds the memory of a backup.
+const WAITING: usize = 8;
+const PIECE: usize = 256 * 1024;
+
+operation! {
+    /// Back up the cluster for `troupe cluster restore`
+    ///
+    /// The backup has the cluster state at one log entry, including every change that was acknowledged before
+    /// the request. It contains sealed secrets and hashes of tokens. It ends with a checksum: an incomplete
+    /// backup cannot be restored.
+    TakeBackup: GET "/v1/cluster/backup",
+    access: Admin,
+    tag: "cluster",
+    query: { blobs: bool = flag("True to include the logs, artifacts and caches of all nodes.") },
+    answer: Raw as [Media::Bytes] { 200 => "The backup as a stream." },
+    errors: [Unavailable],
+    handler: take_backup,
+}
+
+/// The backup includes everything that was acknowledged before the request. With `blobs`, logs, artifacts and
+/// caches follow.
+async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
+    let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
+    call.api.store.linearizable().await?;
+    let taken = Taken::of(&call.api.store, now());
+    let storage = blobs.then(|| call.api.storage.clone());
+    let (sender, pieces) = mpsc::channel(WAITING);
+    let pieces_to = Pieces { to: sender.clone(), stop: call.api.shutdown.clone() };
+    let api = Arc::clone(call.api);
+call.api.tasks.spawn_blocking(move || {
+        if let Err(error) = write(&taken, storage.as_ref(), pieces_to) {
+            tracing::warn!(%error, "a backup failed before it was complete");
+            // Tell the reader that the backup is incomplete. Even without this error, it would notice the
+            // missing end of the file.
+            drop(sender.try_send(Err(error)));
+        } else {
+            Handle::current().block_on(api.shutdown.run_until_cancelled(record(&api)));
+        }
+    });
+    let mut response = response::stream(ReceiverStream::new(pieces).boxed(), "application/octet-stream");
+    set_header(&mut response, header::CONTENT_DISPOSITION, "attachment");
+    Ok(Raw(response))
+}
+
+/// Records the backup for `troupe health`. It is usable even if this fails.
+async fn record(api: &Api) {
+    if let Err(error) = api.store.propose(RecordBackup { node: api.storage.parts().node }.into()).await {
+        tracing::info!(%error, "failed to record the time of a backup");
+    }
+}
+
+fn write(taken: &Taken, storage: Option<&ClusterStorage>, to: Pieces) -> io::Result<()> {
+    let mut writer = taken.write(BufWriter::with_capacity(PIECE, to))?;
+    if let Some(storage) = storage {
+        archive::pack(taken.state(), storage, &mut writer)?;
+    }
+    writer.end()
+}
+
+/// Passes what is written on to the client, until the node stops.
+struct Pieces {
+    to: mpsc::Sender<io::Result<Bytes>>,
+    stop: CancellationToken,
+}
+
+impl Write for Pieces {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let piece = Bytes::copy_from_slice(bytes);
+        let sent = Handle::current().block_on(self.stop.run_until_cancelled(self.to.send(Ok(piece))));
+        if matches!(sent, Some(Ok(()))) { Ok(bytes.len()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
