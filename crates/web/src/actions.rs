@@ -1,17 +1,18 @@
 //! Buttons that change something. GET says what will happen, and POST to the same path does it.
 
+use api::dto::Drain;
+use api::operations::{jobs, nodes, runs};
+use api::query::Queries;
+use api::{Answer, Problem};
+use common::text::count;
+use domain::{JobId, NodeName, RerunScope, Right, Run, RunId};
+use maud::{Markup, html};
+
+use crate::fragments::{job_name, run_label, short_commit};
 use crate::html::widgets::options;
 use crate::html::{Page, Section};
-use common::text::count;
-use domain::{ClusterState, JobId, NodeName, RerunScope, RunId};
-use maud::{Markup, html};
-use serde_json::{Value, json};
-
-use super::parts::{job_name, run_label, short_commit};
-use super::visit::{Form, Visit, parse};
-use super::{no_page, nodes, reply};
-use api::dto::RunMade;
-use api::{Answer, Problem};
+use crate::reply::{self, no_page};
+use crate::visit::{Form, Visit, parse};
 
 const DEADLINES: [(&str, &str); 4] = [
     ("", "Let them finish"),
@@ -20,14 +21,14 @@ const DEADLINES: [(&str, &str); 4] = [
     ("0", "Restart them elsewhere now"),
 ];
 
-pub(super) enum Action {
+enum Action {
     Run(RunId, OnRun),
     /// False ends the drain.
     Drain(NodeName, bool),
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum OnRun {
+enum OnRun {
     Cancel,
     Pause,
     Resume,
@@ -45,13 +46,39 @@ struct Question {
     button: &'static str,
 }
 
+/// A link to a confirmation, for those who may act on runs.
+pub(super) fn button(visit: &Visit, path: &str, label: &str) -> Markup {
+    html! { @if visit.may(Right::Submit) { a.button href=(path) { (label) } } }
+}
+
+/// The buttons in the heading of a run's page.
+pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run) -> Markup {
+    let button = |verb: &str, label| button(visit, &format!("/runs/{id}/{verb}"), label);
+    html! {
+        @if run.outcome.is_none() {
+            @if !queries.is_paused(id) { (button("pause", "Pause")) }
+            (button("cancel", "Cancel run"))
+        } @else if run.jobs > 0 {
+            @if queries.jobs_to_rerun(id, RerunScope::Failed).is_ok() { (button("rerun-failed", "Rerun failed jobs")) }
+            (button("rerun", "Rerun all jobs"))
+        }
+    }
+}
+
+/// The buttons in the heading of a node's page.
+pub(super) fn node_buttons(visit: &Visit, node: &domain::Node) -> Markup {
+    let (verb, label) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
+    html! { @if visit.may(Right::Admin) { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
+}
+
 impl Action {
-    pub(super) fn at(path: &[&str]) -> Result<Self, Problem> {
+    fn from_path(segments: &[String]) -> Result<Self, Problem> {
+        let path: Vec<_> = segments.iter().map(String::as_str).collect();
         let run = |id, action| Ok(Self::Run(parse("run", id)?, action));
         let job = |id, action: fn(JobId) -> OnRun| {
             parse("job", id).map(|job: JobId| Self::Run(job.run, action(job)))
         };
-        match *path {
+        match path[..] {
             ["runs", id, "cancel"] => run(id, OnRun::Cancel),
             ["runs", id, "pause"] => run(id, OnRun::Pause),
             ["runs", id, "resume"] => run(id, OnRun::Resume),
@@ -74,61 +101,79 @@ impl Action {
             Self::Drain(name, _) => format!("/nodes/{name}"),
         }
     }
+}
 
-    pub(super) fn confirmation(&self, visit: &Visit) -> Result<Page, Problem> {
-        let (section, Question { title, consequences, button }) = match self {
-            Self::Run(id, action) => (Section::Runs, ask_about_run(&visit.state(), *id, *action)?),
-            Self::Drain(name, drain) => (Section::Nodes, ask_about_drain(&visit.state(), name, *drain)?),
-        };
-        let is_final = matches!(self, Self::Run(_, OnRun::Cancel | OnRun::RejectJob(_)));
-        let body = html! {
-            form.card.dialog method="post" {
-                h1 { (title) } (consequences) (visit.hidden_fields())
-                div.actions { button.primary[!is_final].danger[is_final] { (button) } a.button href=(self.back()) { "Back" } }
-            }
-        };
-        Ok(Page::new(section, title, body))
-    }
-
-    pub(super) async fn perform(&self, visit: &Visit, form: &Form) -> Answer {
-        let (path, body) = match self {
-            Self::Run(id, action) => (operation(*id, *action, form), Value::Null),
-            Self::Drain(name, drain) => {
-                let deadline = Some(form.get("deadline")).filter(|text| !text.is_empty());
-                let seconds: Option<u32> = deadline.map(|text| parse("deadline", text)).transpose()?;
-                (format!("/nodes/{name}/drain"), json!({ "drain": drain, "deadline_seconds": seconds }))
-            }
-        };
-        if matches!(self, Self::Run(_, OnRun::Rerun | OnRun::RerunFailed | OnRun::RerunJob(_))) {
-            let made: RunMade = visit.post(&path, form, &body).await?;
-            return Ok(reply::redirect(&format!("/runs/{}", made.id)));
+pub(super) fn confirmation(visit: &Visit) -> Result<Page, Problem> {
+    let action = Action::from_path(&visit.request.segments)?;
+    let (section, Question { title, consequences, button }) = match &action {
+        Action::Run(id, action) => (Section::Runs, ask_about_run(&visit.queries(), *id, *action)?),
+        Action::Drain(name, drain) => (Section::Nodes, ask_about_drain(&visit.queries(), name, *drain)?),
+    };
+    let is_final = matches!(action, Action::Run(_, OnRun::Cancel | OnRun::RejectJob(_)));
+    let body = html! {
+        form.card.dialog method="post" {
+            h1 { (title) } (consequences) (visit.hidden_fields())
+            div.actions { button.primary[!is_final].danger[is_final] { (button) } a.button href=(action.back()) { "Back" } }
         }
-        visit.post::<Value>(&path, form, &body).await?;
-        Ok(reply::redirect(&self.back()))
-    }
+    };
+    Ok(Page::new(section, title, body))
 }
 
-fn operation(run: RunId, action: OnRun, form: &Form) -> String {
+pub(super) async fn perform(visit: &Visit, form: &Form) -> Answer {
+    let action = Action::from_path(&visit.request.segments)?;
+    let mut next_page = action.back();
     match action {
-        OnRun::Cancel => format!("/runs/{run}/cancel?force={}", !form.get("force").is_empty()),
-        OnRun::Pause => format!("/runs/{run}/pause"),
-        OnRun::Resume => format!("/runs/{run}/resume"),
-        OnRun::Approve => format!("/runs/{run}/approve"),
-        OnRun::Rerun => format!("/runs/{run}/rerun"),
-        OnRun::RerunFailed => format!("/runs/{run}/rerun?jobs=failed"),
-        OnRun::RerunJob(job) => format!("/runs/{run}/rerun?job={job}"),
-        OnRun::ApproveJob(job) => format!("/jobs/{job}/approve"),
-        OnRun::RejectJob(job) => format!("/jobs/{job}/reject"),
+        Action::Run(id, action) => {
+            if let Some(new_run) = perform_on_run(visit, form, id.to_string(), action).await? {
+                next_page = format!("/runs/{new_run}");
+            }
+        }
+        Action::Drain(name, drain) => {
+            let deadline = Some(form.get("deadline")).filter(|text| !text.is_empty());
+            let deadline_seconds = deadline.map(|text| parse("deadline", text)).transpose()?;
+            visit
+                .post(nodes::DrainNode { node: name.to_string() }, form, &Drain { drain, deadline_seconds })
+                .await?;
+        }
+    }
+    Ok(reply::redirect(&next_page))
+}
+
+/// Returns the id of the new run, if the action creates one.
+async fn perform_on_run(
+    visit: &Visit,
+    form: &Form,
+    run: String,
+    action: OnRun,
+) -> Result<Option<String>, Problem> {
+    let rerun = |run, jobs, job| async {
+        Ok(Some(visit.post(runs::RerunRun { run, jobs, job }, form, &()).await?.id))
+    };
+    let force = Some(!form.get("force").is_empty());
+    match action {
+        OnRun::Cancel => visit.post(runs::CancelRun { run, force }, form, &()).await.map(|_| None),
+        OnRun::Pause => visit.post(runs::PauseRun { run }, form, &()).await.map(|_| None),
+        OnRun::Resume => visit.post(runs::ResumeRun { run }, form, &()).await.map(|_| None),
+        OnRun::Approve => visit.post(runs::ApproveRun { run }, form, &()).await.map(|_| None),
+        OnRun::Rerun => rerun(run, None, None).await,
+        OnRun::RerunFailed => rerun(run, Some("failed".to_owned()), None).await,
+        OnRun::RerunJob(job) => rerun(run, None, Some(job.to_string())).await,
+        OnRun::ApproveJob(job) => {
+            visit.post(jobs::ApproveJob { job: job.to_string() }, form, &()).await.map(|_| None)
+        }
+        OnRun::RejectJob(job) => {
+            visit.post(jobs::RejectJob { job: job.to_string() }, form, &()).await.map(|_| None)
+        }
     }
 }
 
-fn ask_about_run(state: &ClusterState, id: RunId, action: OnRun) -> Result<Question, Problem> {
-    let run = state.runs.get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
-    let job = |id: JobId| state.jobs.get(&id).ok_or_else(|| Problem::not_found("job", &id));
-    let (label, commit) = (run_label(state, run), short_commit(&run.event.commit));
+fn ask_about_run(queries: &Queries, id: RunId, action: OnRun) -> Result<Question, Problem> {
+    let run = queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?;
+    let job = |id: JobId| queries.job(id).ok_or_else(|| Problem::not_found("job", &id));
+    let (label, commit) = (run_label(queries, run), short_commit(&run.event.commit));
     let say = |words: &str| html! { p { (words) } };
     let (title, consequences, button) = match action {
-        OnRun::Cancel => (format!("Cancel {label}?"), cancel(state, id), "Cancel run"),
+        OnRun::Cancel => (format!("Cancel {label}?"), cancel(queries, id), "Cancel run"),
         OnRun::Pause => (
             format!("Pause {label}?"),
             say("Its containers freeze and no more jobs start until you resume it."),
@@ -141,12 +186,12 @@ fn ask_about_run(state: &ClusterState, id: RunId, action: OnRun) -> Result<Quest
         OnRun::Rerun => (format!("Rerun {label}?"), say("A new run repeats all jobs."), "Rerun all jobs"),
         OnRun::RerunFailed => (
             format!("Rerun the failed jobs of {label}?"),
-            rerun(state, id, RerunScope::Failed)?,
+            rerun(queries, id, RerunScope::Failed)?,
             "Rerun failed jobs",
         ),
         OnRun::RerunJob(one) => (
             format!("Rerun {}?", job_name(job(one)?)),
-            rerun(state, id, RerunScope::Job(one.index))?,
+            rerun(queries, id, RerunScope::Job(one.index))?,
             "Rerun job",
         ),
         OnRun::ApproveJob(one) => {
@@ -172,30 +217,30 @@ fn ask_about_run(state: &ClusterState, id: RunId, action: OnRun) -> Result<Quest
     Ok(Question { title, consequences, button })
 }
 
-fn names(state: &ClusterState, jobs: &[JobId]) -> Markup {
-    html! { ul { @for job in jobs.iter().filter_map(|id| state.jobs.get(id)) { li { (job_name(job)) } } } }
+fn names(queries: &Queries, jobs: &[JobId]) -> Markup {
+    html! { ul { @for job in jobs.iter().filter_map(|id| queries.job(*id)) { li { (job_name(job)) } } } }
 }
 
-fn cancel(state: &ClusterState, run: RunId) -> Markup {
-    let lasting = state.jobs_after_cancel(run);
+fn cancel(queries: &Queries, run: RunId) -> Markup {
+    let lasting = queries.jobs_after_cancel(run);
     html! {
         @if lasting.is_empty() { p { "All unfinished jobs stop." } } @else {
             p { "Unfinished jobs stop. These may still run because of their " code { "if:" } " condition:" }
-            (names(state, &lasting))
+            (names(queries, &lasting))
             label.check { input type="checkbox" name="force"; "Stop these too" }
         }
     }
 }
 
-fn rerun(state: &ClusterState, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
+fn rerun(queries: &Queries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
     Ok(html! {
         p { "A new run repeats these jobs, and reuses the outputs and artifacts of the others:" }
-        (names(state, &state.jobs_to_rerun(run, scope)?))
+        (names(queries, &queries.jobs_to_rerun(run, scope)?))
     })
 }
 
-fn ask_about_drain(state: &ClusterState, name: &NodeName, drain: bool) -> Result<Question, Problem> {
-    let running = state.held_jobs(nodes::find(state, name.as_str())?.0).count();
+fn ask_about_drain(queries: &Queries, name: &NodeName, drain: bool) -> Result<Question, Problem> {
+    let running = queries.jobs_on_node(queries.node_named(name.as_str())?.0).count();
     if !drain {
         let consequences = html! { p { "The node takes new jobs again." } };
         return Ok(Question {

@@ -1,13 +1,15 @@
 //! Plots how many jobs finished and how long jobs waited. The figures come from the jobs in the state, so all
 //! nodes show the same, also after a restart.
 
+use api::query::Queries;
+use common::duration;
+use common::text::count;
+use domain::{Job, Outcome, Timestamp};
+use maud::{Markup, html};
+
 use crate::html::Status;
 use crate::html::chart::{Chart, Column};
 use crate::html::widgets::card;
-use common::duration;
-use common::text::count;
-use domain::{ClusterState, Job, Outcome, Timestamp};
-use maud::{Markup, html};
 
 const MINUTE: u64 = 60_000;
 
@@ -44,9 +46,11 @@ impl Activity {
     }
 
     /// Cost: O(jobs).
-    pub(super) fn of(state: &ClusterState, now: u64) -> [Self; 2] {
-        let mut both = Self::hour_and_day(now.max(state.now.0));
-        for (_, job) in state.jobs.iter().filter(|(id, job)| job.attempts > 0 && !state.reused.contains(id)) {
+    pub(super) fn of(queries: &Queries, now: u64) -> [Self; 2] {
+        let mut both = Self::hour_and_day(now.max(queries.cluster_time().0));
+        for (_, job) in
+            queries.jobs().filter(|(id, job)| job.attempts > 0 && queries.reused_from(**id).is_none())
+        {
             both.iter_mut().for_each(|activity| activity.add(job));
         }
         both

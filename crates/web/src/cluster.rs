@@ -1,21 +1,22 @@
 //! Consensus, members, storage, and the actors of the node that answers.
 
-use crate::html::widgets::{fact, table_card};
-use crate::html::{Page, Section, Status};
+use api::Problem;
+use api::dto::{ActorState, ActorView, MemberView};
+use api::operations::{members, nodes, storage};
 use common::duration;
 use common::size;
 use maud::{Markup, html};
 
-use super::Visit;
-use api::dto::{ActorState, ActorView, ClusterView, MemberView, StorageView};
-use api::{Problem, page};
+use crate::html::widgets::{fact, table_card};
+use crate::html::{Page, Section, Status};
+use crate::visit::Visit;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let cluster: ClusterView = visit.get("/cluster").await?;
+    let cluster = visit.get(nodes::GetCluster {}).await?;
     // The rest of the page matters most when this fails.
-    let storage = visit.get::<StorageView>("/storage").await.ok();
-    let members: page::Page<MemberView> = visit.get("/cluster/members").await?;
-    let actors: page::Page<ActorView> = visit.get("/actors").await?;
+    let storage = visit.get(storage::GetStorage {}).await.ok();
+    let members = visit.get(members::ListMembers {}).await?;
+    let actors = visit.get(nodes::ListActors {}).await?;
     let body = html! {
         div.heading { h1 { "Cluster" } }
         dl.card.facts {
@@ -66,8 +67,8 @@ fn actor_table(visit: &Visit, actors: &[ActorView]) -> Markup {
             }
         }
     };
-    let state = visit.state();
-    let here = state.member_name(visit.api.storage.parts().node).map_or("this node", |name| name.as_str());
+    let queries = visit.queries();
+    let here = queries.member_name(visit.api.storage.parts().node).map_or("this node", |name| name.as_str());
     let columns = ["Name", "Kind", "State", "Since", "Restarts", "Messages waiting", "Last error"];
     table_card(&format!("Actors of {here}"), &columns, "None.", rows)
 }

@@ -1,26 +1,25 @@
 //! Starts a workflow by hand, with a form made from its inputs, and waits for its run.
 
+use api::dto::{self, Input};
+use api::operations::dispatches::Dispatch;
+use api::query::Queries;
+use api::{Answer, Problem};
+use domain::{DeliveryId, DeliveryState, DispatchInput, RepoId, RepoName, Triggers, WorkflowSummary};
+use maud::{Markup, html};
+
+use crate::fragments::short_ref;
 use crate::html::widgets::options;
 use crate::html::{Page, Section, Status};
-use domain::{
-    ClusterState, DeliveryId, DeliveryState, DispatchInput, RepoId, RepoName, Triggers, WorkflowSummary,
-};
-use maud::{Markup, html};
-use serde_json::{Map, json};
-
-use super::parts::short_ref;
-use super::visit::{Form, Visit, encode};
-use super::{reply, repos};
-use api::dto::{Accepted, DeliveryView};
-use api::{Answer, Problem};
+use crate::reply;
+use crate::visit::{Form, Visit, parse};
 
 fn find<'a>(
     visit: &Visit,
-    state: &'a ClusterState,
+    queries: &'a Queries,
     repo: &RepoName,
 ) -> Result<(RepoId, &'a Triggers, &'a WorkflowSummary), Problem> {
-    let (id, path) = (repos::find(state, repo)?.0, visit.query("workflow"));
-    let found = state.triggers.get(&id).and_then(|triggers| {
+    let (id, path) = (queries.resolve_repo(repo)?, visit.query("workflow"));
+    let found = queries.triggers(id).and_then(|triggers| {
         let workflow = triggers.workflows.iter().find(|one| one.path == path && one.has_dispatch())?;
         Some((id, triggers, workflow))
     });
@@ -34,8 +33,8 @@ fn field_name(input: &DispatchInput) -> String {
 }
 
 pub(super) fn form(visit: &Visit, repo: &RepoName) -> Result<Page, Problem> {
-    let state = visit.state();
-    let (id, triggers, workflow) = find(visit, &state, repo)?;
+    let queries = visit.queries();
+    let (id, triggers, workflow) = find(visit, &queries, repo)?;
     let title = format!("Run {}", workflow.name);
     let body = html! {
         form.card.dialog method="post" {
@@ -44,7 +43,7 @@ pub(super) fn form(visit: &Visit, repo: &RepoName) -> Result<Page, Problem> {
             (visit.hidden_fields())
             label.field { "Branch or tag" input name="ref" value=(short_ref(&triggers.git_ref)) required; }
             @for input in workflow.inputs.iter() { (field(input)) }
-            datalist #environments { @for one in state.environments_of(id) { option value=(one.name) {} } }
+            datalist #environments { @for one in queries.environments(id) { option value=(one.name) {} } }
             @if workflow.inputs_omitted {
                 p.notice.held { "The inputs of this workflow are too large for a form. Set them on the command line." }
             }
@@ -76,34 +75,43 @@ fn field(input: &DispatchInput) -> Markup {
     }
 }
 
-pub(super) async fn send(visit: &Visit, repo: &RepoName, form: &Form) -> Answer {
-    let state = visit.state();
-    let (_, _, workflow) = find(visit, &state, repo)?;
+pub(super) async fn send(visit: &Visit, repo: &str, form: &Form) -> Answer {
+    let repo: &RepoName = &parse("repository", repo)?;
+    let queries = visit.queries();
+    let (_, _, workflow) = find(visit, &queries, repo)?;
     let inputs = workflow.inputs.iter().filter_map(|input| {
         let value = match (input.kind.as_str(), form.get(&field_name(input))) {
             // A browser leaves out a box that is not checked.
-            ("boolean", text) => json!(!text.is_empty()),
-            ("string", "") if input.default.is_some() => json!(""),
+            ("boolean", text) => Input::Boolean(!text.is_empty()),
+            ("string", "") if input.default.is_some() => Input::Text(String::new()),
             (_, "") => return None,
             // A text field drops the line breaks of its default.
-            (_, text) => json!(
-                input.default.as_deref().filter(|all| all.replace(['\r', '\n'], "") == text).unwrap_or(text)
+            (_, text) => Input::Text(
+                input
+                    .default
+                    .as_deref()
+                    .filter(|all| all.replace(['\r', '\n'], "") == text)
+                    .unwrap_or(text)
+                    .to_owned(),
             ),
         };
         Some((input.name.clone(), value))
     });
-    let inputs: Map<_, _> = inputs.collect();
-    let body = json!({ "workflow": workflow.path, "git_ref": form.get("ref").trim(), "inputs": inputs });
-    let accepted: Accepted =
-        visit.post(&format!("/repos/{}/dispatch", encode(repo.as_str())), form, &body).await?;
+    let body = dto::Dispatch {
+        workflow: workflow.path.to_string(),
+        git_ref: form.get("ref").trim().to_owned(),
+        inputs: inputs.collect(),
+    };
+    let accepted = visit.post(Dispatch { repo: repo.to_string() }, form, &body).await?;
     Ok(reply::redirect(&format!("/deliveries/{}", accepted.delivery.unwrap_or_default())))
 }
 
 /// Leads to the delivery's run as soon as there is one.
-pub(super) async fn delivery(visit: &Visit, id: DeliveryId) -> Answer {
-    let state = visit.state_with(|state| state.deliveries.contains(&id)).await?;
-    let delivery = state.deliveries.get(&id).ok_or_else(|| Problem::not_found("delivery", &id))?;
-    let view = DeliveryView::of(&state, id, delivery);
+pub(super) async fn delivery(visit: &Visit, id: &str) -> Answer {
+    let id: DeliveryId = parse("delivery", id)?;
+    let queries = visit.queries_with(|queries| queries.delivery(id).is_some()).await?;
+    let delivery = queries.delivery(id).ok_or_else(|| Problem::not_found("delivery", &id))?;
+    let view = queries.delivery_view(id, delivery);
     if let Some(run) = view.runs.first() {
         return Ok(reply::redirect(&format!("/runs/{run}")));
     }

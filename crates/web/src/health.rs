@@ -1,10 +1,10 @@
 //! The health of the cluster: the banner of every page, and the list of findings.
 
-use crate::html::widgets::table_card;
-use crate::html::{Banner, Status};
+use api::health::{Report, Severity};
 use maud::{Markup, html};
 
-use api::health::{Report, Severity};
+use crate::html::widgets::table_card;
+use crate::html::{Banner, Status};
 
 fn status(severity: Severity) -> Status {
     match severity {

@@ -3,17 +3,19 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::html::widgets::{card, fact, slots, table, table_card, tags};
-use crate::html::{Page, Section, Status};
-use common::size;
-use domain::{AttemptId, ClusterState, Node, NodeId, Right};
-use maud::{Markup, html};
-
-use super::parts::{job_name, job_status, run_link, status_of};
-use super::visit::Visit;
+use api::Problem;
 use api::dto::NodeView;
 use api::health::Condition;
-use api::{Problem, scan};
+use api::query::Queries;
+use common::size;
+use domain::{AttemptId, Node, NodeId};
+use maud::{Markup, html};
+
+use crate::actions;
+use crate::fragments::{job_name, job_status, run_link, status_of};
+use crate::html::widgets::{card, fact, slots, table, table_card, tags};
+use crate::html::{Page, Section, Status};
+use crate::visit::Visit;
 
 const FINISHED_ATTEMPTS: usize = 25;
 
@@ -21,15 +23,10 @@ pub(super) fn leader(visit: &Visit) -> Option<NodeId> {
     visit.api.store.live_leader()
 }
 
-pub(super) fn by_name(state: &ClusterState) -> Vec<(NodeId, &Node)> {
-    let mut nodes: Vec<_> = state.nodes.iter().map(|(id, node)| (*id, node)).collect();
+pub(super) fn by_name(queries: &Queries) -> Vec<(NodeId, &Node)> {
+    let mut nodes: Vec<_> = queries.nodes().map(|(id, node)| (*id, node)).collect();
     nodes.sort_by_key(|(_, node)| &node.name);
     nodes
-}
-
-pub(super) fn find<'a>(state: &'a ClusterState, name: &str) -> Result<(NodeId, &'a Node), Problem> {
-    let found = state.nodes.iter().find(|(_, node)| node.name.as_str() == name);
-    found.map(|(id, node)| (*id, node)).ok_or_else(|| Problem::not_found("node", &name))
 }
 
 pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&Condition>) -> Markup {
@@ -45,8 +42,8 @@ pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&C
 }
 
 /// The slots, CPUs and memory that jobs have reserved.
-fn load(state: &ClusterState, id: NodeId, node: &Node) -> (Markup, String, String) {
-    let ((used, busy), all) = (state.used(id), node.capacity.resources);
+fn load(queries: &Queries, id: NodeId, node: &Node) -> (Markup, String, String) {
+    let ((used, busy), all) = (queries.node_usage(id), node.capacity.resources);
     let (cpus, memory) = (|millis| f64::from(millis) / 1000.0, |mib| size::format(u64::from(mib) << 20));
     (
         slots(busy, node.capacity.slots),
@@ -56,11 +53,11 @@ fn load(state: &ClusterState, id: NodeId, node: &Node) -> (Markup, String, Strin
 }
 
 pub(super) fn list(visit: &Visit) -> Page {
-    let (state, conditions) = (visit.state(), visit.api.health.conditions());
+    let (queries, conditions) = (visit.queries(), visit.api.health.conditions());
     let rows = html! {
-        @for (id, node) in by_name(&state) {
-            @let (slots, cpus, memory) = load(&state, id, node);
-            @let traits = state.traits_of(id);
+        @for (id, node) in by_name(&queries) {
+            @let (slots, cpus, memory) = load(&queries, id, node);
+            @let traits = queries.node_traits(id);
             tr {
                 td { a.name href={ "/nodes/" (node.name) } { (node.name) } }
                 td { (pills(visit, id, node, conditions.get(&id))) } td { (slots) } td { (cpus) } td { (memory) }
@@ -79,18 +76,18 @@ pub(super) fn list(visit: &Visit) -> Page {
 }
 
 pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
-    let state = visit.state();
-    let (id, node) = find(&state, name)?;
-    let finished = scan(&state, move |state| last_finished(state, id)).await?;
-    let running: Vec<_> = state.held_jobs(id).map(|(id, job)| job.attempt_id(id)).collect();
-    let (slots, cpus, memory) = load(&state, id, node);
+    let queries = visit.queries();
+    let (id, node) = queries.node_named(name)?;
+    let finished = queries.scan(move |queries| last_finished(queries, id)).await?;
+    let running: Vec<_> = queries.jobs_on_node(id).map(|(id, job)| job.attempt_id(id)).collect();
+    let (slots, cpus, memory) = load(&queries, id, node);
     let condition = visit.api.health.conditions().remove(&id);
-    let view = NodeView::of(&state, id, node, condition.as_ref());
-    let (action, button) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
+    let view = queries.node_view(id, node, condition.as_ref());
+
     let body = html! {
         div.heading {
             h1 { (name) } (pills(visit, id, node, condition.as_ref()))
-            @if visit.may(Right::Admin) { div.actions { a.button href={ "/nodes/" (name) "/" (action) } { (button) } } }
+            (actions::node_buttons(visit, node))
         }
         @for obstacle in &view.obstacles { p.notice.failed { "This node takes no work: " (obstacle) "." } }
         dl.card.facts {
@@ -101,8 +98,8 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
             (fact("HTTP address", &node.http_addr)) (fact("Cluster address", &node.cluster_addr))
         }
         (card("Placement", traits(&view)))
-        (attempts(visit, &state, "Running attempts", &running))
-        (attempts(visit, &state, "Finished attempts", &finished))
+        (attempts(visit, &queries, "Running attempts", &running))
+        (attempts(visit, &queries, "Finished attempts", &finished))
     };
     Ok(Page::new(Section::Nodes, name, body).live())
 }
@@ -118,10 +115,10 @@ fn traits(node: &NodeView) -> Markup {
     }
 }
 
-fn last_finished(state: &ClusterState, node: NodeId) -> Vec<AttemptId> {
+fn last_finished(queries: &Queries, node: NodeId) -> Vec<AttemptId> {
     let mut last = BTreeSet::new();
-    for (id, attempt) in state.attempts.iter() {
-        if attempt.node == node && attempt.outcome.is_some() && !state.reused.contains(&id.job) {
+    for (id, attempt) in queries.attempts() {
+        if attempt.node == node && attempt.outcome.is_some() && queries.reused_from(id.job).is_none() {
             last.insert((Reverse(attempt.finished_at), *id));
             if last.len() > FINISHED_ATTEMPTS {
                 last.pop_last();
@@ -131,16 +128,16 @@ fn last_finished(state: &ClusterState, node: NodeId) -> Vec<AttemptId> {
     last.into_iter().map(|(_, id)| id).collect()
 }
 
-fn attempts(visit: &Visit, state: &ClusterState, title: &str, ids: &[AttemptId]) -> Markup {
-    let all = ids.iter().filter_map(|id| Some((id, state.attempts.get(id)?, state.jobs.get(&id.job)?)));
+fn attempts(visit: &Visit, queries: &Queries, title: &str, ids: &[AttemptId]) -> Markup {
+    let all = ids.iter().filter_map(|id| Some((id, queries.attempt(*id)?, queries.job(id.job)?)));
     let rows = html! {
         @for (id, attempt, job) in all {
             tr {
                 td {
-                    (attempt.outcome.map_or_else(|| job_status(state, id.job, job), status_of).icon()) " "
+                    (attempt.outcome.map_or_else(|| job_status(queries, id.job, job), status_of).icon()) " "
                     a.name href={ "/jobs/" (id.job) "?attempt=" (id.number) } { (job_name(job)) }
                 }
-                td { (run_link(state, id.job.run)) } td { (id.number) } td { (visit.time(attempt.placed_at.0)) }
+                td { (run_link(queries, id.job.run)) } td { (id.number) } td { (visit.time(attempt.placed_at.0)) }
                 td { (visit.elapsed(attempt.placed_at, attempt.finished_at)) }
             }
         }

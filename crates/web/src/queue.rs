@@ -1,27 +1,29 @@
 //! Everything that waits, and why.
 
-use crate::html::widgets::{card, empty, fact, more, table, tags};
-use crate::html::{Page, Section};
-use domain::{ClusterState, JobId, JobState, Waits};
+use api::dto::{JobView, QueueView, TurnView};
+use api::query::Queries;
+use api::{Problem, now};
+use domain::{JobId, JobState};
 use maud::{Markup, html};
 
-use super::parts::{job_link, job_status, run_link, short_ref};
-use super::visit::Visit;
-use api::dto::{DeliveryView, JobView, QueueView, TurnView};
-use api::{Problem, now, scan};
+use crate::fragments::{job_link, job_status, run_link, short_ref};
+use crate::html::widgets::{card, empty, fact, more, table, tags};
+use crate::html::{Page, Section};
+use crate::visit::Visit;
 
 const ROWS: usize = 100;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let (absences, state) = (visit.api.absences().await, visit.state());
-    let (queue, count, held) = scan(&state, |state| {
-        let held = || state.jobs.iter().filter(|(_, job)| job.state == JobState::Held);
-        let waits = Waits::new(state, now());
-        let first = held().take(ROWS).map(|(id, job)| JobView::of(state, &waits, *id, job));
-        (QueueView::of(state, now(), absences, ROWS), held().count(), first.collect::<Vec<_>>())
-    })
-    .await?;
-    let held = html! { @for job in &held { (row(visit, &state, job, None)) } };
+    let (absences, queries) = (visit.api.absences().await, visit.queries());
+    let (queue, count, held) = queries
+        .scan(|queries| {
+            let held = || queries.jobs().filter(|(_, job)| job.state == JobState::Held);
+            let view = queries.job_viewer(now());
+            let first = held().take(ROWS).map(|(id, job)| view(*id, job));
+            (queries.queue_view(now(), absences, ROWS), held().count(), first.collect::<Vec<_>>())
+        })
+        .await?;
+    let held = html! { @for job in &held { (row(visit, &queries, job, None)) } };
     let body = html! {
         div.heading { h1 { "Queue" } }
         dl.card.facts {
@@ -29,9 +31,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             (fact("Aging", queue.aging())) (fact("Preemptions", queue.preemptions()))
         }
         (scopes(&queue))
-        (queued(visit, &state, &queue.next))
+        (queued(visit, &queries, &queue.next))
         (card("Held jobs", html! { (list(held, "No job is held.")) (more(count, ROWS)) }))
-        (deliveries(visit, &state))
+        (deliveries(visit, &queries))
     };
     Ok(Page::new(Section::Queue, "Queue", body).live())
 }
@@ -48,24 +50,24 @@ fn scopes(queue: &QueueView) -> Markup {
 }
 
 /// The queued jobs that are due first.
-pub(super) fn queued(visit: &Visit, state: &ClusterState, turns: &[TurnView]) -> Markup {
-    let rows = html! { @for turn in turns { (row(visit, state, &turn.job, Some(turn))) } };
+pub(super) fn queued(visit: &Visit, queries: &Queries, turns: &[TurnView]) -> Markup {
+    let rows = html! { @for turn in turns { (row(visit, queries, &turn.job, Some(turn))) } };
     let list = list(rows, "No job is waiting for a node.");
-    card("Queued jobs", html! { (list) (more(state.queue.len(), turns.len())) })
+    card("Queued jobs", html! { (list) (more(queries.queue_length(), turns.len())) })
 }
 
 fn list(rows: Markup, if_empty: &str) -> Markup {
     html! { @if rows.0.is_empty() { (empty(if_empty)) } @else { ol.rows { (rows) } } }
 }
 
-fn row(visit: &Visit, state: &ClusterState, view: &JobView, turn: Option<&TurnView>) -> Markup {
-    let found = view.id.parse().ok().and_then(|id: JobId| Some((id, state.jobs.get(&id)?)));
+fn row(visit: &Visit, queries: &Queries, view: &JobView, turn: Option<&TurnView>) -> Markup {
+    let found = view.id.parse().ok().and_then(|id: JobId| Some((id, queries.job(id)?)));
     let Some((id, job)) = found else { return Markup::default() };
     html! {
         li.row id={ "job-" (id) } {
-            (job_status(state, id, job).icon())
+            (job_status(queries, id, job).icon())
             div.grow {
-                (job_link(id, job)) span.muted { " in " (run_link(state, id.run)) " " (tags(job.labels.iter())) }
+                (job_link(id, job)) span.muted { " in " (run_link(queries, id.run)) " " (tags(job.labels.iter())) }
                 div.muted {
                     @if let Some(turn) = turn { "position " (turn.position) " in " (turn.share) " · " }
                     (view.reason.as_deref().unwrap_or("about to start"))
@@ -79,20 +81,19 @@ fn row(visit: &Visit, state: &ClusterState, view: &JobView, turn: Option<&TurnVi
     }
 }
 
-fn deliveries(visit: &Visit, state: &ClusterState) -> Markup {
-    let pending =
-        state.pending_deliveries.iter().filter_map(|(id, ())| Some((*id, state.deliveries.get(id)?)));
+fn deliveries(visit: &Visit, queries: &Queries) -> Markup {
+    let pending = queries.pending_deliveries();
     let rows = html! {
         @for (id, delivery) in pending.take(ROWS) {
             tr {
-                td { @if let Some(repo) = state.repos.get(&delivery.repo) { a.name href={ "/repos/" (repo.name) } { (repo.name) } } }
+                td { @if let Some(repo) = queries.repo(delivery.repo) { a.name href={ "/repos/" (repo.name) } { (repo.name) } } }
                 td { (delivery.event.kind.as_str()) " " (short_ref(&delivery.event.git_ref)) }
                 td { (visit.time(delivery.accepted_at.0)) }
-                td { (DeliveryView::of(state, id, delivery).reason) }
+                td { (queries.delivery_view( id, delivery).reason) }
             }
         }
     };
     let (title, columns) = ("Pushes and other events", ["Repository", "Event", "Received", "Last error"]);
     let list = table(title, &columns, "No event is waiting for its workflow files.", rows);
-    card(title, html! { (list) (more(state.pending_deliveries.len(), ROWS)) })
+    card(title, html! { (list) (more(queries.pending_delivery_count(), ROWS)) })
 }

@@ -1,21 +1,19 @@
 //! Turns pages into responses, with the headers that protect them.
 
-use crate::html::{Page, Viewer, assets};
+use api::request::Request;
+use api::{Answer, Code, Problem};
 use maud::html;
-use warp::http::{HeaderName, HeaderValue, StatusCode, header};
+use warp::http::{HeaderName, StatusCode, header};
 use warp::reply::Response;
 
-use api::request::Request;
-use api::{Answer, Problem};
+use crate::html::{Page, Viewer, assets};
 
 /// Allows only this node's own files. The other nodes follow at the end, so that app.js can find a live one.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'; connect-src 'self'";
 
 pub(super) fn with(mut response: Response, name: HeaderName, value: &str) -> Response {
-    if let Ok(value) = HeaderValue::from_str(value) {
-        response.headers_mut().insert(name, value);
-    }
+    api::response::set_header(&mut response, name, value);
     response
 }
 
@@ -60,8 +58,12 @@ pub(super) fn error(problem: &Problem, viewer: Option<&Viewer>) -> Response {
     with_status(page(&Page::new(None, title, body), viewer), status)
 }
 
+pub(super) fn no_page() -> Problem {
+    Problem::new(Code::NoRoute, "this page does not exist")
+}
+
 pub(super) fn asset(request: &Request, name: &str) -> Answer {
-    let asset = assets::find(name).ok_or_else(super::no_page)?;
+    let asset = assets::find(name).ok_or_else(no_page)?;
     // During an upgrade the page may have come from a node with another version.
     let is_wanted = request.param("v")? == Some(asset.version());
     let keep = if is_wanted { "public, max-age=31536000, immutable" } else { "no-store" };

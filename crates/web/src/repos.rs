@@ -2,37 +2,40 @@
 
 use std::collections::BTreeMap;
 
-use crate::html::widgets::{card, empty, fact, table, table_card, tags};
-use crate::html::{Page, Section};
+use api::Problem;
+use api::dto::{CacheView, EnvironmentView, RepoView, SecretNames, VariableView, WorkflowView};
+use api::operations::caches::ListCaches;
+use api::operations::environments::ListEnvironments;
+use api::operations::repos::ListWorkflows;
+use api::operations::run_list::ListRuns;
+use api::operations::secrets::ListSecrets;
+use api::operations::variables::ListVariables;
+use api::page::Page as List;
 use common::size;
-use domain::{ClusterState, Repo, RepoId, RepoName, Right};
+use domain::{RepoName, Right};
 use maud::{Markup, html};
 
-use super::parts::{run_list, run_status, run_title, short_ref};
-use super::runs;
-use super::visit::{Visit, encode, url};
-use api::dto::{CacheView, EnvironmentView, RepoView, SecretNames, VariableView, WorkflowView};
-use api::page::Page as List;
-use api::{Problem, scan};
-
-pub(super) fn find<'a>(state: &'a ClusterState, name: &RepoName) -> Result<(RepoId, &'a Repo), Problem> {
-    state.find_repo(name).ok_or_else(|| Problem::not_found("repository", name))
-}
+use crate::fragments::{run_list, run_status, run_title, short_ref};
+use crate::html::widgets::{card, empty, fact, table, table_card, tags};
+use crate::html::{Page, Section};
+use crate::runs;
+use crate::visit::{Visit, url};
 
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
-    let state = visit.state();
-    let newest = scan(&state, |state| {
-        let mut newest = BTreeMap::new();
-        newest.extend(state.runs.iter().filter_map(|(id, run)| Some((run.repo?, *id))));
-        newest
-    })
-    .await?;
+    let queries = visit.queries();
+    let newest = queries
+        .scan(|queries| {
+            let mut newest = BTreeMap::new();
+            newest.extend(queries.runs().filter_map(|(id, run)| Some((run.repo?, *id))));
+            newest
+        })
+        .await?;
     let rows = html! {
-        @for (name, repo) in state.repo_names.iter() {
+        @for (name, repo) in queries.repo_names() {
             tr {
                 td { a.name href={ "/repos/" (name) } { (name) } }
-                @if let Some((id, run)) = newest.get(repo).and_then(|id| Some((*id, state.runs.get(id)?))) {
-                    td { (run_status(&state, id, run).icon()) " " a href={ "/runs/" (id) } { (run_title(run)) } }
+                @if let Some((id, run)) = newest.get(repo).and_then(|id| Some((*id, queries.run(*id)?))) {
+                    td { (run_status(&queries, id, run).icon()) " " a href={ "/runs/" (id) } { (run_title(run)) } }
                     td { (visit.time(run.created_at.0)) }
                 } @else { td.muted colspan="2" { "No runs yet" } }
             }
@@ -47,21 +50,25 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
 }
 
 pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem> {
-    let repo = find(&visit.state(), name).map(|(id, repo)| RepoView::of(id, repo))?;
-    let part = |part: &str| format!("/repos/{}/{part}", encode(name.as_str()));
-    let (runs, _) = runs::find(visit, &[("repo", name.as_str()), ("limit", "5")]).await?;
-    let all: List<WorkflowView> = visit.get(&part("workflows")).await?;
-    let environments = environments(&visit.get(&part("environments")).await?);
-    let variables = variables(&visit.get(&part("variables")).await?);
-    let caches = caches(visit, &visit.get(&part("caches?limit=50")).await?);
-    let secrets = if visit.may(Right::Admin) { Some(visit.get(&part("secrets")).await?) } else { None };
+    let (view, repo) = (visit.queries().repo_view(name)?, || name.to_string());
+    let (runs, _) =
+        runs::find(visit, ListRuns { repo: Some(repo()), limit: Some(5), ..ListRuns::default() }).await?;
+    let all = visit.get(ListWorkflows { repo: repo() }).await?;
+    let environments = environments(&visit.get(ListEnvironments { repo: repo() }).await?);
+    let variables = variables(&visit.get(ListVariables { repo: repo(), environment: None }).await?);
+    let caches = caches(
+        visit,
+        &visit.get(ListCaches { repo: repo(), limit: Some(50), ..ListCaches::default() }).await?,
+    );
+    let secrets = ListSecrets { repo: repo(), environment: None };
+    let secrets = if visit.may(Right::Admin) { Some(visit.get(secrets).await?) } else { None };
     let body = html! {
         div.heading { h1 { (name) } div.actions { a.button href=(url("/runs", [("repo", name.as_str())])) { "All runs" } } }
         (card("Workflows", workflows(visit, name.as_str(), &all.items)))
-        (card("Recent runs", run_list(visit, &visit.state(), &runs, "No runs yet.")))
+        (card("Recent runs", run_list(visit, &visit.queries(), &runs, "No runs yet.")))
         div.columns { (environments) (variables) }
         (caches)
-        (card("Settings", settings(&repo, secrets)))
+        (card("Settings", settings(&view, secrets)))
     };
     Ok(Page::new(Section::Repos, name.as_str(), body).live())
 }

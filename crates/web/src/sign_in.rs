@@ -1,28 +1,28 @@
 //! Signs browsers in and out, and reads their cookie.
 
-use crate::html::Page;
+use api::operations::sessions::{self, Found};
+use api::request::Request;
+use api::{Answer, Api, Code, Problem};
+use domain::Right;
 use domain::limits::SESSION_MILLIS;
-use domain::{ClusterState, Right};
 use maud::html;
 use warp::http::{Method, StatusCode, header};
 use warp::reply::Response;
 
-use super::reply;
-use super::visit::{Form, Visit, url, url_of, value_of};
-use api::request::Request;
-use api::sessions::{self, Found};
-use api::{Answer, Api, Code, Problem, auth, now};
+use crate::html::Page;
+use crate::reply;
+use crate::visit::{Form, Visit, url, url_of, value_of};
 
 /// Anybody may post this form, so it is small.
 const MAX_FORM_BYTES: u64 = 4096;
 
 /// Cookies ignore ports, so the name tells clusters on one host apart.
-fn cookie_name(state: &ClusterState) -> String {
-    format!("troupe_{:08x}", state.cluster.map_or(0, |cluster| cluster.0 as u32))
+fn cookie_name(api: &Api) -> String {
+    format!("troupe_{:08x}", api.queries(None).cluster_id().map_or(0, |cluster| cluster.0 as u32))
 }
 
 pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<Found>, Problem> {
-    let start = cookie_name(&api.store.state()) + "=";
+    let start = cookie_name(api) + "=";
     // The cookies of other programs on this host need not be ASCII.
     let lines =
         request.headers.get_all(header::COOKIE).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
@@ -30,15 +30,7 @@ pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<Found
     let Some(code) = cookies.split(';').find_map(|cookie| cookie.trim().strip_prefix(&start)) else {
         return Ok(None);
     };
-    Ok(find(api, code).await?.filter(|found| found.session.link_until.is_none()))
-}
-
-/// Another node may have created the session a moment ago.
-async fn find(api: &Api, code: &str) -> Result<Option<Found>, Problem> {
-    if !api.store.state().sessions.contains(&auth::hash(code)) {
-        api.store.linearizable().await?;
-    }
-    Ok(sessions::find(&api.store.state(), code))
+    Ok(sessions::find(api, code).await?.filter(|found| found.session.link_until.is_none()))
 }
 
 /// Sends the browser to the form, and from there back.
@@ -99,16 +91,20 @@ pub(super) async fn with_token(api: &Api, request: &mut Request) -> Answer {
         return Err(Problem::new(Code::Forbidden, why));
     }
     let fields = Form::read(api, request, MAX_FORM_BYTES).await?;
-    match auth::check_secret(&api.store.state(), fields.get("token"), Right::Read, "sign-in", now()) {
+    match api.authorize_secret(fields.get("token"), Right::Read, "sign-in") {
         Ok(caller) => Ok(set_cookie(api, request, &sessions::open(api, &caller, None, None).await?)),
         Err(problem) => Ok(form(request, Some(&format!("Cannot sign in: {problem}.")))),
     }
 }
 
 pub(super) async fn with_link(api: &Api, request: &Request, code: &str) -> Answer {
-    let link = find(api, code).await?.filter(|found| found.session.link_until.is_some());
+    // A program that only checks the link must not use it up.
+    if request.method == Method::HEAD {
+        return session(api, request).await?.map_or_else(|| Ok(required(request)), |_| Err(reply::no_page()));
+    }
+    let link = sessions::find(api, code).await?.filter(|found| found.session.link_until.is_some());
     match (link, session(api, request).await?) {
-        // Else a link from somebody else would change who the reader is, unnoticed.
+        // Otherwise somebody else's link could switch the reader's identity unnoticed.
         (Some(link), Some(own)) if link.caller.token != own.caller.token => {
             let why = "you are signed in with another token; sign out, then open this link again";
             Err(Problem::new(Code::Conflict, why))
@@ -127,7 +123,7 @@ fn set_cookie(api: &Api, request: &Request, code: &str) -> Response {
     let is_https = api.http.is_tls()
         || request.header("x-forwarded-proto") == Some("https")
         || public_host.is_some_and(|host| request.header("host") == Some(host));
-    let (name, secure) = (cookie_name(&api.store.state()), if is_https { "; Secure" } else { "" });
+    let (name, secure) = (cookie_name(api), if is_https { "; Secure" } else { "" });
     let seconds = if code.is_empty() { 0 } else { SESSION_MILLIS / 1000 };
     // Lax, so that a link from the forge arrives signed in.
     let cookie = format!("{name}={code}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}");
@@ -142,5 +138,6 @@ pub(super) async fn sign_out(visit: &Visit) -> Answer {
 /// The link with which app.js signs in at another node. It ends with this session.
 pub(super) async fn spare_link(visit: &Visit) -> Answer {
     let Found { key, session, caller } = &visit.signed_in;
-    sessions::link(&visit.api, caller, session.expires_at, Some(*key)).await
+    let link = sessions::link(&visit.api, caller, session.expires_at, Some(*key)).await?;
+    api::response::json(StatusCode::CREATED, &link)
 }

@@ -4,23 +4,24 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use crate::html::{Page, Viewer};
+use api::health::Report;
+use api::operations::sessions::Found;
+use api::query::Queries;
+use api::request::Request;
+use api::{Answer, Api, Code, Operation, Problem, auth};
 use bytes::Bytes;
-use domain::{ClusterState, Right};
+use domain::Right;
 use http_body_util::BodyExt;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use subtle::ConstantTimeEq;
 use warp::http::{HeaderMap, HeaderValue, Method, header};
 use warp::reply::Response;
 
-use super::reply;
-use api::health::Report;
-use api::request::Request;
-use api::sessions::Found;
-use api::{self, Answer, Api, Code, Problem, auth, internal};
+use crate::html::{Page, Viewer};
+use crate::reply;
 
 /// Other nodes that a page knows of.
 const PEERS: usize = 4;
@@ -82,19 +83,13 @@ impl Visit {
         Self { api, request, signed_in, now: api::now().0, health }
     }
 
-    pub(super) fn state(&self) -> Arc<ClusterState> {
-        self.api.store.state()
+    pub(super) fn queries(&self) -> Queries {
+        self.api.queries(Some(&self.signed_in.caller))
     }
 
     /// Lets this node catch up if its state lacks something: a link may be faster than the log.
-    pub(super) async fn state_with(
-        &self,
-        has: impl Fn(&ClusterState) -> bool,
-    ) -> Result<Arc<ClusterState>, Problem> {
-        if !has(&self.state()) {
-            self.api.store.linearizable().await?;
-        }
-        Ok(self.state())
+    pub(super) async fn queries_with(&self, has: impl Fn(&Queries) -> bool) -> Result<Queries, Problem> {
+        self.api.queries_with(&self.signed_in.caller, has).await
     }
 
     /// A parameter of the query. Empty if it is missing.
@@ -115,25 +110,25 @@ impl Visit {
     }
 
     pub(super) fn viewer(&self) -> Viewer {
-        let state = self.state();
-        let name = state.tokens.get(&self.signed_in.caller.token).map(|token| token.name.clone());
-        let (peers, health) = (self.peers(&state), super::health::banner(&self.health));
-        Viewer { name: name.unwrap_or_default(), csrf: self.csrf(), peers, health }
+        let queries = self.queries();
+        let name = queries.viewer_name().unwrap_or_default().to_owned();
+        let (peers, health) = (self.peers(&queries), super::health::banner(&self.health));
+        Viewer { name, csrf: self.csrf(), peers, health }
     }
 
     /// Empty behind a proxy: it finds a live node itself, and the browser may not be able to reach any directly.
-    fn peers(&self, state: &ClusterState) -> Vec<String> {
+    fn peers(&self, queries: &Queries) -> Vec<String> {
         let (scheme, port) = if self.api.http.is_tls() { ("https", ":443") } else { ("http", ":80") };
         let host = self.request.header("host").unwrap_or_default();
         let is_here = |addr: &str| addr.strip_suffix(port).unwrap_or(addr).eq_ignore_ascii_case(host);
-        if !state.nodes.iter().any(|(_, node)| is_here(&node.http_addr)) {
+        if !queries.nodes().any(|(_, node)| is_here(&node.http_addr)) {
             return Vec::new();
         }
         // A Content-Security-Policy can name nothing else, not even an IPv6 address.
         let is_plain =
             |addr: &str| addr.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-:".contains(&byte));
         // A node that is lost now may be back when it is needed.
-        let nodes = [false, true].map(|lost| state.nodes.iter().filter(move |(_, node)| node.lost == lost));
+        let nodes = [false, true].map(|lost| queries.nodes().filter(move |(_, node)| node.lost == lost));
         let addrs = nodes.into_iter().flatten().map(|(_, node)| &node.http_addr);
         let others = addrs.filter(|addr| !is_here(addr) && is_plain(addr));
         others.take(PEERS).map(|addr| format!("{scheme}://{addr}")).collect()
@@ -164,40 +159,55 @@ impl Visit {
         ))
     }
 
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Problem> {
-        read(self.call(Method::GET, path, HeaderMap::new(), Bytes::new()).await?).await
+    pub(super) async fn get<O>(&self, operation: O) -> Result<O::Answer, Problem>
+    where
+        O: Operation<Body = (), Answer: DeserializeOwned>,
+    {
+        let (method, target) = (O::DECLARATION.method.clone(), operation.path_and_query());
+        read(self.call(method, &target, HeaderMap::new(), Bytes::new()).await?).await
     }
 
-    pub(super) async fn post<T: DeserializeOwned>(
+    /// Calls an operation for a posted form.
+    pub(super) async fn post<O>(
         &self,
-        path: &str,
+        operation: O,
         form: &Form,
-        body: &Value,
-    ) -> Result<T, Problem> {
+        body: &O::Body,
+    ) -> Result<O::Answer, Problem>
+    where
+        O: Operation<Body: Serialize, Answer: DeserializeOwned>,
+    {
         let mut headers = HeaderMap::new();
         if !form.get("key").is_empty() {
             headers.insert("idempotency-key", parse("key", form.get("key"))?);
         }
-        read(self.call(Method::POST, path, headers, body.to_string().into()).await?).await
+        let (method, target) = (O::DECLARATION.method.clone(), operation.path_and_query());
+        let body = serde_json::to_vec(body).map_err(Problem::internal)?;
+        read(self.call(method, &target, headers, body.into()).await?).await
     }
 
     /// Answers as the API does for the same path. The API itself accepts no cookie.
     pub(super) async fn download(&self) -> Answer {
-        self.call(Method::GET, &url_of(&self.request), self.request.headers.clone(), Bytes::new()).await
+        self.call(
+            Method::GET,
+            &format!("/v1{}", url_of(&self.request)),
+            self.request.headers.clone(),
+            Bytes::new(),
+        )
+        .await
     }
 
-    /// Calls the operation at `/v1` and `path` with the visitor's token, within this process.
+    /// Calls the API with the visitor's token, within this process.
     async fn call(&self, method: Method, path: &str, mut headers: HeaderMap, body: Bytes) -> Answer {
         let bearer = HeaderValue::from_str(&format!("Bearer {}", self.signed_in.caller.bearer.secret()));
-        headers.insert(header::AUTHORIZATION, bearer.map_err(internal)?);
+        headers.insert(header::AUTHORIZATION, bearer.map_err(Problem::internal)?);
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let body = Box::pin(futures::stream::iter([Ok(body)]));
-        Box::pin(api::route(&self.api, Request::new(method, &format!("/v1{path}"), query, headers, body)?))
-            .await
+        Box::pin(api::route(&self.api, Request::new(method, path, query, headers, body)?)).await
     }
 }
 
 async fn read<T: DeserializeOwned>(response: Response) -> Result<T, Problem> {
-    let body = response.into_body().collect().await.map_err(internal)?;
-    serde_json::from_slice(&body.to_bytes()).map_err(internal)
+    let body = response.into_body().collect().await.map_err(Problem::internal)?;
+    serde_json::from_slice(&body.to_bytes()).map_err(Problem::internal)
 }

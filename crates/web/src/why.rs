@@ -1,11 +1,11 @@
 //! The explanation on the page of a queued job.
 
-use crate::html::widgets::{card, empty, fact};
+use api::dto::{ExplanationView, WhyView};
 use common::text::count;
 use maud::{Markup, html};
 
-use super::visit::Visit;
-use api::dto::{ExplanationView, WhyView};
+use crate::html::widgets::{card, empty, fact};
+use crate::visit::Visit;
 
 /// Empty unless the job is queued.
 pub(super) fn cards(visit: &Visit, why: &WhyView) -> Markup {

@@ -10,15 +10,16 @@ mod steps;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use crate::html::Page;
-use crate::html::widgets::empty;
-use domain::{Attempt, AttemptId, ClusterState, JobId, JobSpec, JobState, StepSpec, limits};
+use api::Problem;
+use api::query::Queries;
+use domain::{Attempt, AttemptId, JobId, JobState, StepSpec};
 use maud::{Markup, html};
 use storage::logs::Outline;
 use tokio::time::timeout;
 
-use super::visit::Visit;
-use api::Problem;
+use crate::html::Page;
+use crate::html::widgets::empty;
+use crate::visit::Visit;
 use job::JobPage;
 use position::Position;
 
@@ -31,16 +32,16 @@ const LINES_BEFORE_ERROR: u64 = 4;
 
 pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let (request, number) = (&visit.request, visit.request.param::<u16>("attempt")?);
-    let has = |state: &ClusterState| state.jobs.get(&id).is_some_and(|job| number <= Some(job.attempts));
-    let state = &visit.state_with(has).await?;
-    let Some((run, job)) = state.runs.get(&id.run).zip(state.jobs.get(&id)) else {
+    let has = |queries: &Queries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
+    let queries = &visit.queries_with(has).await?;
+    let Some((run, job)) = queries.run(id.run).zip(queries.job(id)) else {
         let hours = visit.api.queue.retention_hours;
         return Err(Problem::not_found("job", &format!("{id}; finished runs are kept for {hours} hours")));
     };
     let shown = AttemptId { job: id, number: number.unwrap_or(job.attempts) };
     let is_queued = job.state == JobState::Queued && shown.number == job.attempts;
-    let why = if is_queued { visit.api.why(state, id).await? } else { None };
-    let page = JobPage { visit, state, run, job, shown, why };
+    let why = if is_queued { visit.api.why(queries, id).await? } else { None };
+    let page = JobPage { visit, queries, run, job, shown, why };
     match (page.attempt(), number) {
         (Some(_), _) => {}
         (None, Some(_)) => return Err(Problem::not_found("attempt", &shown)),
@@ -53,7 +54,7 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
         Some(visit.query("search")).filter(|words| !words.is_empty()).map(search::pattern).transpose()?;
     let is_live = run.outcome.is_none() && pattern.is_none();
     let read = async {
-        let log = Log::open(visit, state, shown).await?;
+        let log = Log::open(visit, queries, shown).await?;
         let body = match pattern {
             Some(pattern) => {
                 log.search(pattern, position.map_or(1, |at| at.anchor(log.outline.lines()))).await?
@@ -75,9 +76,9 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
 
 /// The lines around the failing line. Empty if there are none, or if they cannot be read quickly.
 pub(crate) async fn excerpt(visit: &Visit, attempt: AttemptId) -> Markup {
-    let state = visit.state();
+    let queries = visit.queries();
     let read = async {
-        let log = Log::open(visit, &state, attempt).await.ok()?;
+        let log = Log::open(visit, &queries, attempt).await.ok()?;
         let (section, line) = log.failure()?;
         let end = section.lines.end.min(line + EXCERPT_LINES - LINES_BEFORE_ERROR);
         let start = section.lines.start.max(end.saturating_sub(EXCERPT_LINES));
@@ -97,24 +98,16 @@ struct Log<'a> {
 }
 
 impl<'a> Log<'a> {
-    async fn open(visit: &'a Visit, state: &'a ClusterState, id: AttemptId) -> io::Result<Self> {
-        let attempt = state.attempts.get(&id).ok_or(ErrorKind::NotFound)?;
+    async fn open(visit: &'a Visit, queries: &'a Queries, id: AttemptId) -> io::Result<Self> {
+        let attempt = queries.attempt(id).ok_or(ErrorKind::NotFound)?;
         // A rerun takes over only the logs that are sealed.
-        let original = state.reused.get(&id.job).filter(|_| !state.logs.contains(&id));
-        let stored_as = AttemptId { job: original.copied().unwrap_or(id.job), ..id };
+        let original = queries.reused_from(id.job).filter(|_| !queries.has_sealed_log(id));
+        let stored_as = AttemptId { job: original.unwrap_or(id.job), ..id };
         let outline = match visit.api.storage.log_outline(stored_as).await {
             Err(error) if error.kind() == ErrorKind::NotFound && attempt.log_bytes == 0 => Outline::default(),
             outline => outline?,
         };
-        let spec = state.specs.get(&id.job);
-        let spec = spec.and_then(|spec| codec::decode::<JobSpec>(&spec.0, limits::MAX_SPEC_BYTES).ok());
-        Ok(Self {
-            visit,
-            attempt,
-            stored_as,
-            specs: spec.map(|spec| spec.steps).unwrap_or_default(),
-            outline,
-        })
+        Ok(Self { visit, attempt, stored_as, specs: queries.step_specs(id.job), outline })
     }
 
     /// Relative to the job's page. It names the attempt, so that a link to a line outlasts a retry.

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-use crate::html::log::{Line, Mark};
 use domain::{Annotation, Level};
 use futures::TryStreamExt;
 use storage::blobs::blocking;
@@ -12,6 +11,7 @@ use storage::logs::{self, FrameRef, LineSplitter, Severity};
 use workflow::steps::commands::{self, Command};
 
 use super::Log;
+use crate::html::log::{Line, Mark};
 
 /// A window has fewer lines than were asked for if they are long.
 const WINDOW_BYTES: usize = 128 * 1024;

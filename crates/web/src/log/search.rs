@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io;
 use std::time::{Duration, Instant};
 
+use api::Problem;
 use common::text::count;
 use maud::{Markup, html};
 use regex::{Regex, RegexBuilder};
@@ -13,7 +14,6 @@ use workflow::steps::commands::may_be_command;
 use super::Log;
 use super::read::{Collector, shown};
 use crate::visit::encode;
-use api::Problem;
 
 pub(super) const MAX_CHARACTERS: usize = 200;
 /// A search stops at these limits, with a link that continues it.

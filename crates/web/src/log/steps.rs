@@ -1,13 +1,13 @@
 //! Joins the sections of a log with what the cluster knows about its steps, and finds where an attempt failed.
 
-use crate::html::Status;
-use crate::html::log::Step;
 use common::text::shorten;
 use domain::{Outcome, StepResult};
 use storage::logs::Section;
 
 use super::Log;
-use crate::parts::status_of;
+use crate::fragments::status_of;
+use crate::html::Status;
+use crate::html::log::Step;
 
 /// The lines of a step that has not begun.
 const NO_LINES: std::ops::Range<u64> = 1..1;

@@ -1,14 +1,14 @@
 //! The jobs of a run, as a graph and as a timeline. Matrices and called workflows are folded.
 
-use crate::html::chart::{self, Phase};
-use crate::html::widgets::card;
-use crate::html::{Status, graph};
 use common::text::count;
 use domain::{Job, JobForm, JobId, JobState, Timestamp};
 use maud::{Markup, html};
 
 use super::RunPage;
-use crate::parts::{job_link, job_name, job_status, node_link, person, run_link, status_of};
+use crate::fragments::{job_link, job_name, job_status, node_link, run_link, status_of};
+use crate::html::chart::{self, Phase};
+use crate::html::widgets::card;
+use crate::html::{Status, graph};
 
 fn is_group(job: &Job) -> bool {
     matches!(job.form, JobForm::Group { .. })
@@ -17,7 +17,7 @@ fn is_group(job: &Job) -> bool {
 impl RunPage<'_> {
     /// The members of a group, or the jobs outside of all groups.
     fn within(&self, group: Option<u16>) -> Vec<(JobId, &Job)> {
-        self.state.jobs_of(self.id).filter(|(_, job)| job.group == group).collect()
+        self.queries.jobs_of(self.id).filter(|(_, job)| job.group == group).collect()
     }
 
     /// The job itself, or for a group all jobs in it that can run.
@@ -40,9 +40,10 @@ impl RunPage<'_> {
 
     /// From the first placement to the end. Empty for a job that has not run in this run.
     fn duration(&self, id: JobId, job: &Job) -> String {
-        let leaves = self.leaves(id, job).into_iter().filter(|(id, _)| !self.state.reused.contains(id));
+        let leaves =
+            self.leaves(id, job).into_iter().filter(|(id, _)| self.queries.reused_from(*id).is_none());
         let first = leaves
-            .filter_map(|(job, _)| self.state.attempts_of(job).next())
+            .filter_map(|(job, _)| self.queries.attempts_of(job).next())
             .map(|(_, attempt)| attempt.placed_at)
             .min();
         self.visit.elapsed(first.unwrap_or(Timestamp(0)), job.finished_at)
@@ -52,10 +53,10 @@ impl RunPage<'_> {
         let top = self.within(None);
         let position = |index: &u16| top.iter().position(|(id, _)| id.index == *index);
         let node = |&(id, job): &(JobId, &Job)| {
-            let status = job_status(self.state, id, job);
+            let status = job_status(self.queries, id, job);
             let detail = match self.duration(id, job) {
                 _ if is_group(job) => self.progress(id, job),
-                _ if self.state.reused.contains(&id) => "Reused".to_owned(),
+                _ if self.queries.reused_from(id).is_some() => "Reused".to_owned(),
                 time if time.is_empty() => status.label().to_owned(),
                 time => time,
             };
@@ -106,11 +107,11 @@ impl RunPage<'_> {
         let approved_by =
             self.view.jobs.get(usize::from(id.index)).and_then(|job| job.approved_by.as_deref());
         html! {
-            @if let Some(from) = self.state.reused.get(&id) { "reused from " (run_link(self.state, from.run)) }
+            @if let Some(from) = self.queries.reused_from(id) { "reused from " (run_link(self.queries, from.run)) }
             @else if job.attempts > 0 {
-                "on " (node_link(self.state, job.node))
+                "on " (node_link(self.queries, job.node))
                 @if job.attempts > 1 { ", attempt " (job.attempts) }
-                @if let Some(by) = approved_by { ", approved by " (person(self.state, by)) }
+                @if let Some(by) = approved_by { ", approved by " (self.queries.sender_name(by)) }
                 @if job.outcome() != job.result() { ", allowed to fail" }
             }
         }
@@ -118,7 +119,7 @@ impl RunPage<'_> {
 
     fn row(&self, id: JobId, job: &Job, words: Markup) -> Markup {
         let whole = self.run.created_at.0..self.visit.or_now(self.run.finished_at);
-        let status = job_status(self.state, id, job);
+        let status = job_status(self.queries, id, job);
         let mut phases: Vec<_> =
             self.leaves(id, job).into_iter().flat_map(|(id, job)| self.phases(id, job)).collect();
         if is_group(job)
@@ -143,7 +144,7 @@ impl RunPage<'_> {
 
     fn phases(&self, id: JobId, job: &Job) -> Vec<Phase> {
         let mut phases = Vec::new();
-        if self.state.reused.contains(&id) {
+        if self.queries.reused_from(id).is_some() {
             return phases;
         }
         if job.queued_at.0 != 0 && job.state != JobState::Held {
@@ -154,7 +155,7 @@ impl RunPage<'_> {
                 time: job.queued_at.0..self.visit.or_now(end),
             });
         }
-        for (_, attempt) in self.state.attempts_of(id) {
+        for (_, attempt) in self.queries.attempts_of(id) {
             let end = self.visit.or_now(attempt.finished_at);
             let start = if attempt.started_at.0 == 0 { end } else { attempt.started_at.0 };
             phases.push(Phase {

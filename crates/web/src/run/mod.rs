@@ -4,19 +4,18 @@ mod jobs;
 mod results;
 mod source;
 
-use crate::html::widgets::{fact, more};
-use crate::html::{Page, Section};
-use domain::{ClusterState, Job, JobForm, JobId, RerunScope, Right, Run, RunId};
+use api::Problem;
+use api::dto::RunView;
+use api::query::Queries;
+use domain::{Job, JobForm, JobId, Run, RunId, RunKey};
 use futures::future::join_all;
 use maud::{Markup, html};
 
-use super::log;
-use super::parts::{
-    self, job_link, job_name, person, run_label, run_link, run_status, short_commit, short_ref,
-};
-use super::visit::{Visit, url};
-use api::Problem;
-use api::dto::RunView;
+use crate::fragments::{self, job_link, job_name, run_label, run_link, run_status, short_commit, short_ref};
+use crate::html::widgets::{fact, more};
+use crate::html::{Page, Section};
+use crate::visit::{Visit, url};
+use crate::{actions, log};
 use source::Source;
 
 /// Failed jobs that are listed at the top, and those of them whose logs are quoted.
@@ -25,29 +24,30 @@ const EXCERPTS: usize = 3;
 
 struct RunPage<'a> {
     visit: &'a Visit,
-    state: &'a ClusterState,
+    queries: &'a Queries,
     id: RunId,
     run: &'a Run,
     view: RunView,
     source: Option<Source>,
 }
 
-pub(super) async fn page(visit: &Visit, id: RunId) -> Result<Page, Problem> {
-    let state = &*visit.state_with(|state| state.runs.contains(&id)).await?;
+pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
+    let id = visit.api.resolve_run(&visit.signed_in.caller, key).await?;
+    let queries = &visit.queries_with(|queries| queries.run(id).is_some()).await?;
     let missing = || {
         Problem::not_found(
             "run",
             &format!("{id}; finished runs are kept for {} hours", visit.api.queue.retention_hours),
         )
     };
-    let run = state.runs.get(&id).ok_or_else(missing)?;
+    let run = queries.run(id).ok_or_else(missing)?;
     let page = RunPage {
         visit,
-        state,
+        queries,
         id,
         run,
-        view: RunView::full(state, id, run),
-        source: Source::of(state, run),
+        view: queries.full_run_view(id, run),
+        source: Source::of(queries, run),
     };
     let (failures, summaries, artifacts) =
         futures::join!(page.failures(), page.summaries(), page.artifacts());
@@ -62,7 +62,8 @@ pub(super) async fn page(visit: &Visit, id: RunId) -> Result<Page, Problem> {
         div #artifacts { (artifacts?) }
         (page.actions_used())
     };
-    let title = format!("{} · {} {}", run_status(state, id, run).label(), run_label(state, run), run.name);
+    let title =
+        format!("{} · {} {}", run_status(queries, id, run).label(), run_label(queries, run), run.name);
     Ok(Page {
         is_live: run.outcome.is_none(),
         assets: crate::html::assets::LOG_STYLE,
@@ -75,17 +76,12 @@ impl RunPage<'_> {
         self.view.jobs.get(usize::from(job.index))?.reason.as_deref()
     }
 
-    /// A link to a confirmation, for those who may act.
-    fn button(&self, path: &str, label: &str) -> Markup {
-        html! { @if self.visit.may(Right::Submit) { a.button href=(path) { (label) } } }
-    }
-
     fn run_button(&self, verb: &str, label: &str) -> Markup {
-        self.button(&format!("/runs/{}/{verb}", self.id), label)
+        actions::button(self.visit, &format!("/runs/{}/{verb}", self.id), label)
     }
 
     fn heading(&self) -> Markup {
-        let Self { state, id, run, .. } = *self;
+        let Self { queries, id, run, .. } = *self;
         html! {
             p.crumbs.muted {
                 @if let Some(repo) = self.view.repo.as_deref() {
@@ -94,28 +90,20 @@ impl RunPage<'_> {
                 } @else { a href="/runs" { "Runs" } }
             }
             div.heading {
-                h1 { (run_status(state, id, run).icon()) " " (parts::run_title(run)) " " span.muted { "#" (run.number) } }
-                div.actions {
-                    @if run.outcome.is_none() {
-                        @if self.view.paused_at.is_none() { (self.run_button("pause", "Pause")) }
-                        (self.run_button("cancel", "Cancel run"))
-                    } @else if run.jobs > 0 {
-                        @if state.jobs_to_rerun(id, RerunScope::Failed).is_ok() { (self.run_button("rerun-failed", "Rerun failed jobs")) }
-                        (self.run_button("rerun", "Rerun all jobs"))
-                    }
-                }
+                h1 { (run_status(queries, id, run).icon()) " " (fragments::run_title(run)) " " span.muted { "#" (run.number) } }
+                div.actions { (actions::run_buttons(self.visit, queries, id, run)) }
             }
         }
     }
 
     fn facts(&self) -> Markup {
-        let Self { visit, state, id, run, .. } = *self;
+        let Self { visit, queries, id, run, .. } = *self;
         let commit = html! { code { (short_commit(&run.event.commit)) } };
         html! {
             dl.card.facts {
-                (fact("Status", html! { span #status role="status" { (run_status(state, id, run).pill()) } }))
-                (fact("Trigger", parts::cause(state, run)))
-                @if let Some(of) = run.rerun_of { (fact("Rerun of", run_link(state, of))) }
+                (fact("Status", html! { span #status role="status" { (run_status(queries, id, run).pill()) } }))
+                (fact("Trigger", fragments::cause(queries, run)))
+                @if let Some(of) = run.rerun_of { (fact("Rerun of", run_link(queries, of))) }
                 @if !run.event.git_ref.is_empty() { (fact("Branch or tag", html! { span.tag { (short_ref(&run.event.git_ref)) } })) }
                 @if let Some(source) = &self.source { (fact("Commit", html! { a href=(source.commit) { (commit) } })) }
                 @else if !run.event.commit.is_empty() { (fact("Commit", commit)) }
@@ -123,28 +111,29 @@ impl RunPage<'_> {
                 @if run.repo.is_some() { (fact("Trust level", run.event.trust().to_string())) }
                 (fact("Started", visit.time(run.created_at.0)))
                 (fact("Duration", visit.elapsed(run.created_at, run.finished_at)))
-                @if let Some(by) = &self.view.approved_by { (fact("Approved by", person(state, by))) }
+                @if let Some(by) = &self.view.approved_by { (fact("Approved by", queries.sender_name(by))) }
             }
         }
     }
 
     fn notices(&self) -> Markup {
-        let (state, view) = (self.state, &self.view);
-        let reviews = state.jobs_of(self.id).filter(|(id, _)| state.hold(*id) == Some(domain::Hold::Review));
+        let (queries, view) = (self.queries, &self.view);
+        let reviews =
+            queries.jobs_of(self.id).filter(|(id, _)| queries.hold(*id) == Some(domain::Hold::Review));
         html! {
             @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
             @if view.needs_approval {
                 p.notice.held { "This run comes from a fork and needs approval." (self.run_button("approve", "Approve")) }
             }
             @if let Some(by) = &view.paused_by {
-                p.notice.held { "Paused by " (person(state, by)) "." (self.run_button("resume", "Resume")) }
+                p.notice.held { "Paused by " (queries.sender_name(by)) "." (self.run_button("resume", "Resume")) }
             }
             @if view.cancel_requested && view.outcome.is_none() { p.notice.cancelled { "This run is being cancelled." } }
             @for (id, job) in reviews.filter(|(_, job)| job.state == domain::JobState::Held) {
                 p.notice.held {
                     span { b { (job_name(job)) } " needs approval for the environment " b { (job.environment.as_deref().unwrap_or_default()) } "." }
                     span.actions {
-                        (self.button(&format!("/jobs/{id}/approve"), "Approve")) (self.button(&format!("/jobs/{id}/reject"), "Reject"))
+                        (actions::button(self.visit, &format!("/jobs/{id}/approve"), "Approve")) (actions::button(self.visit, &format!("/jobs/{id}/reject"), "Reject"))
                     }
                 }
             }
@@ -157,9 +146,9 @@ impl RunPage<'_> {
         let has_failed = |job: &Job| job.result().is_some_and(domain::Outcome::is_failure);
         let only_through_members = |id: JobId, job: &Job| {
             matches!(job.form, JobForm::Group { .. })
-                && self.state.members(id.run, id.index).any(|(_, job)| has_failed(job))
+                && self.queries.group_members(id).any(|(_, job)| has_failed(job))
         };
-        let mut failed: Vec<_> = self.state.jobs_of(self.id).collect();
+        let mut failed: Vec<_> = self.queries.jobs_of(self.id).collect();
         failed.retain(|(id, job)| has_failed(job) && !only_through_members(*id, job));
         failed.sort_by_key(|(_, job)| job.finished_at);
         let mut shown = Vec::new();
@@ -183,11 +172,11 @@ impl RunPage<'_> {
         html! {
             li {
                 div.row {
-                    (parts::job_status(self.state, id, job).icon())
+                    (fragments::job_status(self.queries, id, job).icon())
                     div.grow { (job_link(id, job)) div.muted { (self.reason(id).unwrap_or_default()) } }
                     div.actions {
                         @if job.attempts > 0 { a.button href={ "/jobs/" (id) } { "Open log" } }
-                        @if self.run.outcome.is_some() { (self.button(&format!("/jobs/{id}/rerun"), "Rerun job")) }
+                        @if self.run.outcome.is_some() { (actions::button(self.visit, &format!("/jobs/{id}/rerun"), "Rerun job")) }
                     }
                 }
                 (excerpt)

@@ -3,8 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use crate::html::widgets::{card, more, table_card};
-use crate::html::{Status, markdown};
+use api::Problem;
+use api::dto::AnnotationView;
+use api::operations::artifacts::ListRunArtifacts;
 use common::size;
 use domain::{Artifact, Job, JobId};
 use futures::TryStreamExt;
@@ -14,11 +15,10 @@ use storage::artifacts::named::SUMMARY;
 use storage::blobs::Source as _;
 
 use super::RunPage;
-use crate::parts::job_name;
+use crate::fragments::job_name;
+use crate::html::widgets::{card, more, table_card};
+use crate::html::{Status, markdown};
 use crate::visit::url;
-use api::Problem;
-use api::dto::{AnnotationView, RunArtifactView};
-use api::page::Page;
 
 const ANNOTATIONS: usize = 100;
 /// Summaries beyond these limits are shown one job at a time, on request.
@@ -66,8 +66,8 @@ impl RunPage<'_> {
 
     pub(super) async fn summaries(&self) -> Markup {
         let (mut all, mut total) = (Vec::new(), 0);
-        for (id, job) in self.state.jobs_of(self.id) {
-            let Some(attempt) = self.state.attempts.get(&job.attempt_id(id)) else { continue };
+        for (id, job) in self.queries.jobs_of(self.id) {
+            let Some(attempt) = self.queries.attempt(job.attempt_id(id)) else { continue };
             let files: Vec<_> = attempt.artifacts.iter().filter(|file| file.name == SUMMARY).collect();
             if !files.is_empty() {
                 total += files.iter().map(|file| file.size).sum::<u64>();
@@ -103,7 +103,7 @@ impl RunPage<'_> {
     }
 
     pub(super) async fn artifacts(&self) -> Result<Markup, Problem> {
-        let all: Page<RunArtifactView> = self.visit.get(&format!("/runs/{}/artifacts", self.id)).await?;
+        let all = self.visit.get(ListRunArtifacts { run: self.id.to_string() }).await?;
         let rows = html! {
             @for one in &all.items {
                 @let href = url(&format!("/attempts/{}/artifacts.zip", one.attempt), [("name", one.name.as_str())]);

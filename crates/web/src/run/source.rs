@@ -1,6 +1,7 @@
 //! Links to a run's commit and files on its forge.
 
-use domain::{ClusterState, Run};
+use api::query::Queries;
+use domain::Run;
 use url::Url;
 
 use crate::visit::encode;
@@ -15,8 +16,8 @@ pub(super) struct Source {
 
 impl Source {
     /// None unless the kind of forge is known, which it is for repositories that get commit statuses.
-    pub(super) fn of(state: &ClusterState, run: &Run) -> Option<Self> {
-        let repo = state.repos.get(&run.repo?).filter(|_| !run.event.commit.is_empty())?;
+    pub(super) fn of(queries: &Queries, run: &Run) -> Option<Self> {
+        let repo = queries.repo(run.repo?).filter(|_| !run.event.commit.is_empty())?;
         Self::at(&repo.access.status.as_ref()?.forge, &repo.clone_url, &encode(&run.event.commit))
     }
 

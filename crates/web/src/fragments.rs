@@ -1,12 +1,13 @@
 //! Shows runs, jobs and nodes the same way on all pages.
 
-use crate::html::{Status, widgets};
+use api::query::Queries;
 use common::duration;
 use common::text::shorten;
-use domain::{ClusterState, Job, JobId, JobState, NodeId, Outcome, Run, RunId, Timestamp};
+use domain::{Job, JobId, JobState, NodeId, Outcome, Run, RunId, Timestamp};
 use maud::{Markup, html};
 
-use super::Visit;
+use crate::html::{Status, widgets};
+use crate::visit::Visit;
 
 pub(super) fn status_of(outcome: Outcome) -> Status {
     match outcome {
@@ -19,26 +20,26 @@ pub(super) fn status_of(outcome: Outcome) -> Status {
     }
 }
 
-pub(super) fn job_status(state: &ClusterState, id: JobId, job: &Job) -> Status {
+pub(super) fn job_status(queries: &Queries, id: JobId, job: &Job) -> Status {
     match job.state {
         JobState::Finished(outcome) => status_of(outcome),
         JobState::Waiting(_) | JobState::Deciding => Status::Waiting,
-        _ if state.paused_runs.contains(&id.run) => Status::Paused,
+        _ if queries.is_paused(id.run) => Status::Paused,
         JobState::Queued => Status::Queued,
         JobState::Held => Status::Held,
         JobState::Placed | JobState::Running => Status::Running,
-        JobState::Open => busiest(state, state.members(id.run, id.index).collect()),
+        JobState::Open => busiest(queries, queries.group_members(id).collect()),
     }
 }
 
-fn busiest(state: &ClusterState, jobs: Vec<(JobId, &Job)>) -> Status {
-    let all: Vec<_> = jobs.into_iter().map(|(id, job)| job_status(state, id, job)).collect();
+fn busiest(queries: &Queries, jobs: Vec<(JobId, &Job)>) -> Status {
+    let all: Vec<_> = jobs.into_iter().map(|(id, job)| job_status(queries, id, job)).collect();
     let order = [Status::Paused, Status::Running, Status::Queued, Status::Held];
     order.into_iter().find(|status| all.contains(status)).unwrap_or(Status::Waiting)
 }
 
-pub(super) fn run_status(state: &ClusterState, id: RunId, run: &Run) -> Status {
-    run.outcome.map_or_else(|| busiest(state, state.jobs_of(id).collect()), status_of)
+pub(super) fn run_status(queries: &Queries, id: RunId, run: &Run) -> Status {
+    run.outcome.map_or_else(|| busiest(queries, queries.jobs_of(id).collect()), status_of)
 }
 
 pub(super) fn job_name(job: &Job) -> &str {
@@ -50,18 +51,18 @@ pub(super) fn run_title(run: &Run) -> String {
     shorten(titles.into_iter().find(|title| !title.trim().is_empty()).unwrap_or("Run"), 120)
 }
 
-pub(super) fn repo_name<'a>(state: &'a ClusterState, run: &Run) -> Option<&'a str> {
-    Some(state.repos.get(&run.repo?)?.name.as_str())
+pub(super) fn repo_name<'a>(queries: &'a Queries, run: &Run) -> Option<&'a str> {
+    Some(queries.repo(run.repo?)?.name.as_str())
 }
 
 /// `REPO#NUMBER`, as the command line takes it.
-pub(super) fn run_label(state: &ClusterState, run: &Run) -> String {
-    format!("{}#{}", repo_name(state, run).unwrap_or_default(), run.number)
+pub(super) fn run_label(queries: &Queries, run: &Run) -> String {
+    format!("{}#{}", repo_name(queries, run).unwrap_or_default(), run.number)
 }
 
-pub(super) fn run_link(state: &ClusterState, id: RunId) -> Markup {
+pub(super) fn run_link(queries: &Queries, id: RunId) -> Markup {
     html! {
-        @if let Some(run) = state.runs.get(&id) { a href={ "/runs/" (id) } { (run_label(state, run)) } }
+        @if let Some(run) = queries.run(id) { a href={ "/runs/" (id) } { (run_label(queries, run)) } }
         @else { "an expired run" }
     }
 }
@@ -70,16 +71,11 @@ pub(super) fn job_link(id: JobId, job: &Job) -> Markup {
     html! { a.name href={ "/jobs/" (id) } { (shorten(job_name(job), 120)) } }
 }
 
-pub(super) fn node_link(state: &ClusterState, id: NodeId) -> Markup {
+pub(super) fn node_link(queries: &Queries, id: NodeId) -> Markup {
     html! {
-        @if let Some(node) = state.nodes.get(&id) { a href={ "/nodes/" (node.name) } { (node.name) } }
+        @if let Some(node) = queries.node(id) { a href={ "/nodes/" (node.name) } { (node.name) } }
         @else { "a removed node" }
     }
-}
-
-/// The name of the token for `token:ID`, else the sender as it is.
-pub(super) fn person<'a>(state: &'a ClusterState, sender: &'a str) -> &'a str {
-    state.token_of_sender(sender).map_or(sender, |token| &token.name)
 }
 
 pub(super) fn short_ref(git_ref: &str) -> &str {
@@ -105,21 +101,21 @@ impl Visit {
     }
 }
 
-pub(super) fn run_list(visit: &Visit, state: &ClusterState, ids: &[RunId], if_empty: &str) -> Markup {
+pub(super) fn run_list(visit: &Visit, queries: &Queries, ids: &[RunId], if_empty: &str) -> Markup {
     if ids.is_empty() {
         return widgets::empty(if_empty);
     }
     html! {
         ul.rows {
-            @for (id, run) in ids.iter().filter_map(|id| Some((*id, state.runs.get(id)?))) {
+            @for (id, run) in ids.iter().filter_map(|id| Some((*id, queries.run(*id)?))) {
                 li.row id={ "run-" (id) } {
-                    (run_status(state, id, run).icon())
+                    (run_status(queries, id, run).icon())
                     div.grow {
                         a.name href={ "/runs/" (id) } { (run_title(run)) }
                         div.muted {
-                            (run_label(state, run)) " · "
+                            (run_label(queries, run)) " · "
                             @if !run.path.is_empty() { (shorten(&run.name, 60)) " · " }
-                            (cause(state, run)) " "
+                            (cause(queries, run)) " "
                             @if !run.event.git_ref.is_empty() { span.tag { (shorten(short_ref(&run.event.git_ref), 40)) } }
                         }
                     }
@@ -131,10 +127,10 @@ pub(super) fn run_list(visit: &Visit, state: &ClusterState, ids: &[RunId], if_em
 }
 
 /// "push by ada".
-pub(super) fn cause(state: &ClusterState, run: &Run) -> String {
+pub(super) fn cause(queries: &Queries, run: &Run) -> String {
     let (what, who) = match &run.rerun_by {
         Some(sender) => ("rerun".to_owned(), &**sender),
         None => (run.event.kind.as_str().replace('_', " "), run.event.sender.as_str()),
     };
-    if who.is_empty() { what } else { format!("{what} by {}", shorten(person(state, who), 40)) }
+    if who.is_empty() { what } else { format!("{what} by {}", shorten(queries.sender_name(who), 40)) }
 }
