@@ -22,21 +22,21 @@ use tokio::runtime::Handle;
 
 use crate::surviving::Surviving;
 
-const LOGS: &str = "logs/";
-const SEALED: &str = ".sealed";
-const FILES: &str = "files/";
-const MISSING: &str = "missing.json";
+const LOG_PREFIX: &str = "logs/";
+const SEALED_SUFFIX: &str = ".sealed";
+const FILE_PREFIX: &str = "files/";
+const MISSING_PART: &str = "missing.json";
 /// An empty part that stands for data that no node has any more.
-const GONE: &str = "gone";
+const GONE_PART: &str = "gone";
 /// Places that fail this often in a row are not asked for a while, because each try may take seconds.
 const MAX_FAILURES: u32 = 3;
-const ASK_AGAIN: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Size of the write buffer, in bytes.
-const PIECE: usize = 256 * 1024;
+const BUFFER_BYTES: usize = 256 * 1024;
 
 /// Data of a node that could not be fetched, but may be available later.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Missing {
+pub struct MissingData {
     /// Name of the node.
     pub node: String,
     /// Why its data could not be fetched.
@@ -55,16 +55,16 @@ pub struct Beside {
     /// Number of blobs of artifacts and caches.
     pub files: u64,
     /// What could not be fetched.
-    pub missing: Vec<Missing>,
+    pub missing: Vec<MissingData>,
 }
 
 impl Beside {
     /// None if the backup has only the state.
     #[must_use]
     pub fn of(contents: &Contents) -> Option<Self> {
-        let missing = serde_json::from_slice(contents.text(MISSING)?).ok()?;
+        let missing = serde_json::from_slice(contents.text(MISSING_PART)?).ok()?;
         let count = |kind| contents.parts.iter().filter(|part| part.name.starts_with(kind)).count() as u64;
-        Some(Self { logs: count(LOGS), files: count(FILES), missing })
+        Some(Self { logs: count(LOG_PREFIX), files: count(FILE_PREFIX), missing })
     }
 }
 
@@ -74,64 +74,64 @@ impl Beside {
 /// # Errors
 /// Those of `out`.
 pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut Writer<W>) -> io::Result<()> {
-    let mut packing = Packing { state, out, failures: BTreeMap::new(), missing: BTreeMap::new() };
-    let made_on = |node| [Place::Node(node)];
+    let mut packer = Packer { state, out, failures: BTreeMap::new(), missing: BTreeMap::new() };
+    let origin = |node| [Place::Node(node)];
     let mut sealed = BTreeSet::new();
     for (id, attempt) in state.attempts.iter() {
         match state.logs.get(id).map(|log| log.blob) {
             Some(blob) if sealed.contains(&blob) && state.reused.contains(&id.job) => {}
             Some(blob) => {
                 sealed.insert(blob);
-                packing.add(
-                    &format!("{LOGS}{id}{SEALED}"),
+                packer.add(
+                    &format!("{LOG_PREFIX}{id}{SEALED_SUFFIX}"),
                     state.places(&blob.digest),
                     storage.read(blob, 0..blob.size),
                 )?;
             }
             None => {
                 let second = state.open_logs.get(id).copied().flatten().map(Place::Node);
-                let places: Vec<_> = made_on(attempt.node).into_iter().chain(second).collect();
-                packing.add(&format!("{LOGS}{id}"), &places, storage.log(*id, 0, false))?;
+                let places: Vec<_> = origin(attempt.node).into_iter().chain(second).collect();
+                packer.add(&format!("{LOG_PREFIX}{id}"), &places, storage.log(*id, 0, false))?;
             }
         }
     }
-    let makers: BTreeMap<_, _> = state.files_and_caches().map(|(blob, node)| (blob, made_on(node))).collect();
+    let origins: BTreeMap<_, _> = state.files_and_caches().map(|(blob, node)| (blob, origin(node))).collect();
     for blob in state.used_blobs().collect::<BTreeSet<_>>().difference(&sealed) {
-        let places = match (state.places(&blob.digest), makers.get(blob)) {
+        let places = match (state.places(&blob.digest), origins.get(blob)) {
             ([], Some(maker)) => maker,
             (places, _) => places,
         };
-        packing.add(
-            &format!("{FILES}{}", hex::encode(blob.digest)),
+        packer.add(
+            &format!("{FILE_PREFIX}{}", hex::encode(blob.digest)),
             places,
             storage.read(*blob, 0..blob.size),
         )?;
     }
-    let missing: Vec<_> = packing.missing.into_values().collect();
-    out.part(MISSING)?;
+    let missing: Vec<_> = packer.missing.into_values().collect();
+    out.part(MISSING_PART)?;
     out.write_all(&serde_json::to_vec(&missing)?)
 }
 
-struct Packing<'a, W> {
+struct Packer<'a, W> {
     state: &'a ClusterState,
     out: &'a mut Writer<W>,
     /// For each set of places, how many reads in a row have failed, and when the last one did.
     failures: BTreeMap<Vec<Place>, (u32, Instant)>,
-    missing: BTreeMap<Option<Place>, Missing>,
+    missing: BTreeMap<Option<Place>, MissingData>,
 }
 
-impl<W: Write> Packing<'_, W> {
+impl<W: Write> Packer<'_, W> {
     fn add(
         &mut self,
         name: &str,
         places: &[Place],
         open: impl Future<Output = io::Result<ByteStream>>,
     ) -> io::Result<()> {
-        let is_log = name.starts_with(LOGS);
+        let is_log = name.starts_with(LOG_PREFIX);
         let (failures, failed_at) = self.failures.remove(places).unwrap_or((0, Instant::now()));
-        let asks = failures < MAX_FAILURES || failed_at.elapsed() > ASK_AGAIN;
-        let why = match asks.then(|| Handle::current().block_on(open)) {
-            // The first failure has said why.
+        let should_try = failures < MAX_FAILURES || failed_at.elapsed() > RETRY_DELAY;
+        let why = match should_try.then(|| Handle::current().block_on(open)) {
+            // The reason was recorded at the first failure.
             None => String::new(),
             Some(Ok(bytes)) => match self.copy(name, bytes)? {
                 Ok(()) => return Ok(()),
@@ -139,7 +139,7 @@ impl<W: Write> Packing<'_, W> {
             },
             Some(Err(error)) => {
                 // The reader times out if nothing arrives, and many files may be gone: send something for each.
-                self.out.part(GONE)?;
+                self.out.part(GONE_PART)?;
                 self.out.flush()?;
                 // A wrong setting on this node makes the objects of the bucket look gone.
                 if error.kind() == io::ErrorKind::NotFound && !places.contains(&Place::Bucket) {
@@ -148,7 +148,8 @@ impl<W: Write> Packing<'_, W> {
                 error.to_string()
             }
         };
-        self.failures.insert(places.to_vec(), (failures + 1, if asks { Instant::now() } else { failed_at }));
+        self.failures
+            .insert(places.to_vec(), (failures + 1, if should_try { Instant::now() } else { failed_at }));
         let name = || {
             let node = match places.first() {
                 Some(Place::Node(node)) => *node,
@@ -162,7 +163,7 @@ impl<W: Write> Packing<'_, W> {
                 .map_or_else(|| node.to_string(), ToString::to_string)
         };
         let missing = self.missing.entry(places.first().copied());
-        let missing = missing.or_insert_with(|| Missing { node: name(), why, logs: 0, files: 0 });
+        let missing = missing.or_insert_with(|| MissingData { node: name(), why, logs: 0, files: 0 });
         *if is_log { &mut missing.logs } else { &mut missing.files } += 1;
         Ok(())
     }
@@ -170,7 +171,7 @@ impl<W: Write> Packing<'_, W> {
     /// The inner error comes from the node; by then, part of the bytes may have been written.
     fn copy(&mut self, name: &str, mut bytes: ByteStream) -> io::Result<io::Result<()>> {
         self.out.part(name)?;
-        let mut out = BufWriter::with_capacity(PIECE, &mut *self.out);
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, &mut *self.out);
         while let Some(piece) = Handle::current().block_on(bytes.next()) {
             match piece {
                 Ok(piece) => out.write_all(&piece)?,
@@ -183,11 +184,11 @@ impl<W: Write> Packing<'_, W> {
 
 /// The logs and the complete blobs in a backup. Blocking.
 pub fn surviving(backup: &Backup) -> io::Result<Surviving> {
-    let (mut found, mut piece) = (Surviving::default(), vec![0; PIECE]);
+    let (mut found, mut piece) = (Surviving::default(), vec![0; BUFFER_BYTES]);
     for part in &backup.contents().parts {
-        if let Some(attempt) = part.name.strip_prefix(LOGS).and_then(attempt) {
+        if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(attempt) {
             found.logs.insert(attempt);
-        } else if let Some(digest) = digest_of(backup.state(), &part.name) {
+        } else if let Some(digest) = expected_digest(backup.state(), &part.name) {
             let (mut bytes, mut sum) = (backup.bytes(part), Sha256::new());
             while let count @ 1.. = bytes.read(&mut piece)? {
                 sum.update(&piece[..count]);
@@ -210,7 +211,7 @@ pub fn unpack(
     let blobs = Blobs::new(data_dir.join("blobs"));
     let mut files = BTreeSet::new();
     for part in &backup.contents().parts {
-        if let Some(attempt) = part.name.strip_prefix(LOGS).and_then(attempt) {
+        if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(attempt) {
             let directory = logs.attempt_dir(attempt);
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
             // The log may have grown on this disk after the backup.
@@ -218,7 +219,8 @@ pub fn unpack(
             if !fs::metadata(&path).is_ok_and(|here| here.len() >= part.size) {
                 io::copy(&mut backup.bytes(part), &mut File::create(path)?)?;
             }
-        } else if digest_of(backup.state(), &part.name).is_some_and(|digest| complete.contains(&digest)) {
+        } else if expected_digest(backup.state(), &part.name).is_some_and(|digest| complete.contains(&digest))
+        {
             files.insert(blobs.put(backup.bytes(part))?.digest);
         }
     }
@@ -238,9 +240,9 @@ fn attempt(name: &str) -> Option<AttemptId> {
 }
 
 /// The digest that a part must have, if it is a blob.
-fn digest_of(state: &ClusterState, part: &str) -> Option<[u8; 32]> {
-    match part.strip_prefix(LOGS) {
-        Some(log) => Some(state.logs.get(&attempt(log.strip_suffix(SEALED)?)?)?.blob.digest),
-        None => hex::FromHex::from_hex(part.strip_prefix(FILES)?).ok(),
+fn expected_digest(state: &ClusterState, part: &str) -> Option<[u8; 32]> {
+    match part.strip_prefix(LOG_PREFIX) {
+        Some(log) => Some(state.logs.get(&attempt(log.strip_suffix(SEALED_SUFFIX)?)?)?.blob.digest),
+        None => hex::FromHex::from_hex(part.strip_prefix(FILE_PREFIX)?).ok(),
     }
 }

@@ -38,14 +38,15 @@ pub fn hash(secret: &str) -> [u8; 32] {
 pub(crate) fn bearer_secret<'a>(request: &'a Request, what: &str) -> Result<&'a str, Problem> {
     let header = request
         .header("authorization")
-        .ok_or_else(|| denied(what, "no token: send Authorization: Bearer TOKEN"))?;
+        .ok_or_else(|| unauthorized(what, "no token: send Authorization: Bearer TOKEN"))?;
     // The name of the scheme is case-insensitive (RFC 9110, section 11.1).
     let bearer = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-    let (_, secret) = bearer.ok_or_else(|| denied(what, "the Authorization header is not Bearer TOKEN"))?;
+    let (_, secret) =
+        bearer.ok_or_else(|| unauthorized(what, "the Authorization header is not Bearer TOKEN"))?;
     Ok(secret)
 }
 
-fn denied(what: &str, why: &str) -> Problem {
+fn unauthorized(what: &str, why: &str) -> Problem {
     tracing::info!(what, why, "refused a request without a valid token");
     Problem::new(Code::Unauthorized, why)
 }
@@ -58,17 +59,17 @@ pub(crate) fn check_secret(
     now: Timestamp,
 ) -> Result<Caller, Problem> {
     let bearer = Bearer::new(secret.trim());
-    let given = hash(secret.trim());
+    let digest = hash(secret.trim());
     let mut found = None;
     // Compare every token, so that the time taken does not reveal a near match.
     for (id, token) in state.tokens.iter() {
-        if bool::from(token.hash.ct_eq(&given)) {
+        if bool::from(token.hash.ct_eq(&digest)) {
             found = Some((*id, token));
         }
     }
-    let (token, record) = found.ok_or_else(|| denied(what, "unknown token"))?;
+    let (token, record) = found.ok_or_else(|| unauthorized(what, "unknown token"))?;
     if record.expires_at.is_some_and(|end| end <= now) {
-        return Err(denied(what, "the token has expired"));
+        return Err(unauthorized(what, "the token has expired"));
     }
     if record.right < needed {
         tracing::warn!(what, %token, ?needed, "refused a request that needs a higher right than its token has");
@@ -80,7 +81,7 @@ pub(crate) fn check_secret(
 }
 
 /// Resolves when the token is revoked or expires.
-pub async fn ended(store: Store, token: TokenId) {
+pub async fn token_ended(store: Store, token: TokenId) {
     let mut applied = store.applied();
     loop {
         applied.mark_unchanged();

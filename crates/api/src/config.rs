@@ -104,8 +104,8 @@ impl Default for Queue {
     }
 }
 
-/// Whether each node uses its own value, because it needs it before it has the cluster's state, or together with its
-/// own credentials. Such a setting is only compared.
+/// Whether a setting is only compared between nodes, and never agreed on. Each node uses its own value, because it
+/// needs it before it has the cluster's state, or together with its own credentials.
 #[must_use]
 pub fn is_only_compared(name: &str) -> bool {
     name == settings::BUCKET.name

@@ -38,23 +38,23 @@ impl Context<'_> {
     }
 
     pub(crate) fn path_repo(&self) -> Result<RepoId, Problem> {
-        self.queries().resolve_repo(&self.request.id("repo")?)
+        self.queries().resolve_repo(&self.request.path_param("repo")?)
     }
 
     pub(crate) async fn path_run(&self) -> Result<RunId, Problem> {
-        self.api.resolve_run(self.caller, self.request.id("run")?).await
+        self.api.resolve_run(self.caller, self.request.path_param("run")?).await
     }
 
     pub(crate) fn path_job(&self) -> Result<JobId, Problem> {
-        self.queries().resolve_job(self.request.captured.get("job"))
+        self.queries().resolve_job(self.request.path_values.get("job"))
     }
 
     pub(crate) fn path_attempt(&self) -> Result<AttemptId, Problem> {
-        let id = AttemptId { job: self.path_job()?, number: self.request.id("number")? };
+        let id = AttemptId { job: self.path_job()?, number: self.request.path_param("number")? };
         self.queries().attempt(id).map(|_| id).ok_or_else(|| Problem::not_found("attempt", &id))
     }
 
     pub(crate) fn path_node(&self) -> Result<NodeId, Problem> {
-        self.queries().resolve_node(self.request.captured.get("node"))
+        self.queries().resolve_node(self.request.path_values.get("node"))
     }
 }

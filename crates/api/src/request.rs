@@ -13,16 +13,16 @@ use warp::http::{HeaderMap, Method, header};
 use super::problem::{Code, Problem};
 
 /// Limits the memory used by the bodies of all requests except webhooks, in bytes.
-const ROOM: usize = 256 << 20;
-/// Limits of a JSON body. A parsed value takes up to a hundred times its text. Everything that the cluster stores
-/// has fewer.
+const MAX_BODY_MEMORY: usize = 256 << 20;
+/// Limits of a JSON body. A parsed value takes up to a hundred times its text. Nothing that the cluster stores
+/// comes near these limits.
 const MAX_VALUES: usize = 65_536;
 const MAX_OBJECTS: usize = 22_000;
 
 /// Limits the memory used by the bodies of all requests except webhooks.
 #[must_use]
 pub fn room() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(ROOM))
+    Arc::new(Semaphore::new(MAX_BODY_MEMORY))
 }
 
 /// The bytes of a body as they arrive.
@@ -37,9 +37,9 @@ pub fn boxed<B: Buf + 'static>(
 
 /// The values in a request's path for the names in the operation's path.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Captured(pub(crate) Vec<(&'static str, String)>);
+pub(crate) struct PathValues(pub(crate) Vec<(&'static str, String)>);
 
-impl Captured {
+impl PathValues {
     /// The value for a name; empty if the path has no such name.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
@@ -52,14 +52,14 @@ pub struct Request {
     /// The segments of the path, percent-decoded.
     pub segments: Vec<String>,
     /// Values for the names in the operation's path; set once the operation is found.
-    pub(super) captured: Captured,
+    pub(super) path_values: PathValues,
     /// The decoded pairs of the query, in order.
     pub query: Vec<(String, String)>,
     pub headers: HeaderMap,
     body: Body,
-    /// Where the body takes its room from, and the room that it has until the request is answered.
-    room: Option<Arc<Semaphore>>,
-    held: Option<OwnedSemaphorePermit>,
+    /// The memory budget shared by all bodies, and the part that this request holds until it is answered.
+    budget: Option<Arc<Semaphore>>,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Request {
@@ -78,43 +78,43 @@ impl Request {
             .trim_matches('/')
             .split('/')
             .map(|part| {
-                decode(part).ok_or_else(|| Problem::invalid("path", "not valid UTF-8 after decoding"))
+                decode_segment(part).ok_or_else(|| Problem::invalid("path", "not valid UTF-8 after decoding"))
             })
             .collect::<Result<_, _>>()?;
         let query = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         Ok(Self {
             method,
             segments,
-            captured: Captured::default(),
+            path_values: PathValues::default(),
             query,
             headers,
             body,
-            room: None,
-            held: None,
+            budget: None,
+            permit: None,
         })
     }
 
-    /// Makes [`Request::bytes`] take one permit from `room` for each byte.
+    /// Makes [`Request::bytes`] take one permit from `budget` for each byte.
     #[must_use]
-    pub fn within(self, room: &Arc<Semaphore>) -> Self {
-        Self { room: Some(Arc::clone(room)), ..self }
+    pub fn within(self, budget: &Arc<Semaphore>) -> Self {
+        Self { budget: Some(Arc::clone(budget)), ..self }
     }
 
     /// Reads the whole body.
     ///
     /// # Errors
     /// 415 if it is compressed, 413 above `limit` bytes, 408 after `timeout`, 400 if it ends early, 503
-    /// if there is no room.
+    /// if the memory budget is used up.
     pub async fn bytes(&mut self, limit: u64, timeout: Duration) -> Result<Vec<u8>, Problem> {
-        let Some(room) = self.room.clone() else {
-            return self.bytes_as_they_come(limit, timeout, |_| Ok(())).await;
+        let Some(budget) = self.budget.clone() else {
+            return self.read_body(limit, timeout, |_| Ok(())).await;
         };
-        let (whole, held) = self.bytes_within(limit, timeout, &room).await?;
-        self.held = held;
+        let (whole, permit) = self.bytes_within(limit, timeout, &budget).await?;
+        self.permit = permit;
         Ok(whole)
     }
 
-    /// Reads the whole body, taking one permit from `room` for each byte. They limit the memory of all bodies
+    /// Reads the whole body, taking one permit from `budget` for each byte. They limit the memory of all bodies
     /// together.
     ///
     /// # Errors
@@ -123,26 +123,26 @@ impl Request {
         &mut self,
         limit: u64,
         timeout: Duration,
-        room: &Arc<Semaphore>,
+        budget: &Arc<Semaphore>,
     ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), Problem> {
         let full =
             || Problem::new(Code::Unavailable, "too many large bodies are being read; try again later");
-        let mut held: Option<OwnedSemaphorePermit> = None;
+        let mut permit: Option<OwnedSemaphorePermit> = None;
         let take = |bytes: usize| {
             let more =
-                u32::try_from(bytes).ok().and_then(|n| Arc::clone(room).try_acquire_many_owned(n).ok());
+                u32::try_from(bytes).ok().and_then(|n| Arc::clone(budget).try_acquire_many_owned(n).ok());
             let more = more.ok_or_else(full)?;
-            match &mut held {
-                Some(held) => held.merge(more),
-                None => held = Some(more),
+            match &mut permit {
+                Some(permit) => permit.merge(more),
+                None => permit = Some(more),
             }
             Ok(())
         };
-        let whole = self.bytes_as_they_come(limit, timeout, take).await?;
-        Ok((whole, held))
+        let whole = self.read_body(limit, timeout, take).await?;
+        Ok((whole, permit))
     }
 
-    async fn bytes_as_they_come(
+    async fn read_body(
         &mut self,
         limit: u64,
         timeout: Duration,
@@ -194,8 +194,8 @@ impl Request {
     ///
     /// # Errors
     /// `Invalid`, with the name from the API description.
-    pub fn id<T: std::str::FromStr<Err: std::fmt::Display>>(&self, name: &str) -> Result<T, Problem> {
-        self.captured.get(name).parse().map_err(|error| Problem::invalid(name, error))
+    pub fn path_param<T: std::str::FromStr<Err: std::fmt::Display>>(&self, name: &str) -> Result<T, Problem> {
+        self.path_values.get(name).parse().map_err(|error| Problem::invalid(name, error))
     }
 
     /// Checks that the query has only known parameters, each at most once.
@@ -250,12 +250,12 @@ pub(super) fn choose(field: &str, text: &str, choices: &[&'static str]) -> Resul
 /// # Errors
 /// `Invalid`, with the position and what was expected.
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    check_values(body)?;
+    check_value_count(body)?;
     serde_json::from_slice(body).map_err(|error| Problem::invalid("body", error))
 }
 
 /// Counts the values of a body before it is parsed.
-fn check_values(json: &[u8]) -> Result<(), Problem> {
+fn check_value_count(json: &[u8]) -> Result<(), Problem> {
     let (mut values, mut objects, mut in_text) = (0, 0, false);
     let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
@@ -274,9 +274,9 @@ fn check_values(json: &[u8]) -> Result<(), Problem> {
     Ok(())
 }
 
-fn decode(part: &str) -> Option<String> {
-    let plus_kept = part.replace('+', "%2B");
-    let pair = format!("x={plus_kept}").replace('&', "%26");
+fn decode_segment(part: &str) -> Option<String> {
+    let escaped = part.replace('+', "%2B");
+    let pair = format!("x={escaped}").replace('&', "%26");
     let (_, value) = url::form_urlencoded::parse(pair.as_bytes()).next()?;
     (!value.contains('\u{fffd}')).then(|| value.into_owned())
 }
@@ -285,19 +285,19 @@ fn decode(part: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn sent(parts: &[&'static [u8]]) -> Request {
+    fn request_with_body(parts: &[&'static [u8]]) -> Request {
         let parts: Vec<Result<Bytes, warp::Error>> =
             parts.iter().map(|part| Ok(Bytes::from_static(part))).collect();
         let (body, headers) = (boxed(futures::stream::iter(parts)), HeaderMap::new());
         Request {
             method: Method::POST,
             segments: Vec::new(),
-            captured: Captured::default(),
+            path_values: PathValues::default(),
             query: Vec::new(),
             headers,
             body,
-            room: None,
-            held: None,
+            budget: None,
+            permit: None,
         }
     }
 
@@ -314,29 +314,30 @@ mod tests {
 
     #[tokio::test]
     async fn body_keeps_its_room_until_its_request_is_dropped() {
-        let (room, patience) = (Arc::new(Semaphore::new(4)), Duration::from_secs(60));
-        let (mut first, mut second) = (sent(&[b"abc"]).within(&room), sent(&[b"de"]).within(&room));
-        assert!(first.bytes(8, patience).await.is_ok());
-        assert_eq!(second.bytes(8, patience).await.map_err(|why| why.code), Err(Code::Unavailable));
+        let (budget, timeout) = (Arc::new(Semaphore::new(4)), Duration::from_secs(60));
+        let (mut first, mut second) =
+            (request_with_body(&[b"abc"]).within(&budget), request_with_body(&[b"de"]).within(&budget));
+        assert!(first.bytes(8, timeout).await.is_ok());
+        assert_eq!(second.bytes(8, timeout).await.map_err(|why| why.code), Err(Code::Unavailable));
         drop(first);
-        assert_eq!(room.available_permits(), 4);
+        assert_eq!(budget.available_permits(), 4);
     }
 
     #[tokio::test]
     async fn bodies_over_the_shared_limit_are_refused_until_space_is_free() {
-        let (room, patience) = (Arc::new(Semaphore::new(10)), Duration::from_secs(60));
+        let (budget, timeout) = (Arc::new(Semaphore::new(10)), Duration::from_secs(60));
         let read = async |parts: &[&'static [u8]]| {
-            sent(parts).bytes_within(8, patience, &room).await.map_err(|refused| refused.code)
+            request_with_body(parts).bytes_within(8, timeout, &budget).await.map_err(|refused| refused.code)
         };
         let first = read(&[b"abc", b"de"]).await;
         assert_eq!(first.as_ref().map(|(body, _)| &body[..]), Ok(&b"abcde"[..]));
         assert_eq!(read(&[b"abc", b"def"]).await.map(drop), Err(Code::Unavailable));
-        assert_eq!(room.available_permits(), 5, "what was refused holds nothing");
+        assert_eq!(budget.available_permits(), 5, "what was refused holds nothing");
         assert_eq!(read(&[b"abcde"]).await.map(drop), Ok(()));
         assert_eq!(read(&[b"abc", b"defgh"]).await.map(drop), Err(Code::Unavailable));
         drop(first);
         assert_eq!(read(&[b"abc", b"defghi"]).await.map(drop), Err(Code::TooLarge));
         assert_eq!(read(&[b"abcd", b"efgh"]).await.map(drop), Ok(()));
-        assert_eq!(room.available_permits(), 10);
+        assert_eq!(budget.available_permits(), 10);
     }
 }

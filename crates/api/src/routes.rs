@@ -10,22 +10,24 @@ use crate::declaration::Access;
 use crate::problem::{Code, Problem};
 use crate::request::Request;
 use crate::response::{Answer, set_header};
-use crate::routing::{self, FindError};
+use crate::routing::{self, RoutingError};
 use crate::services::Api;
 
 pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
     let is_repo = |name: &str| name.parse().is_ok_and(|name| api.queries(None).find_repo(&name).is_some());
     let operation = match routing::find(&request.method, &request.segments, is_repo) {
-        Ok((operation, captured)) => {
-            request.captured = captured;
+        Ok((operation, path_values)) => {
+            request.path_values = path_values;
             operation
         }
-        Err(FindError::Path) => {
+        Err(RoutingError::Path) => {
             let path: String = request.segments.join("/").chars().take(80).collect();
             let detail = format!("this API has no path /{path}; GET /v1/openapi.json lists all paths");
             return Err(Problem::new(Code::NoRoute, detail));
         }
-        Err(FindError::Method(allowed)) => return Ok(no_method(&request.method, &allowed.join(", "))),
+        Err(RoutingError::Method(allowed)) => {
+            return Ok(method_not_allowed(&request.method, &allowed.join(", ")));
+        }
     };
     match operation.access {
         Access::Anyone(handler) | Access::Signature(handler) => {
@@ -35,23 +37,25 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
         Access::Token(right, handler) => {
             let caller = api.authorize(&request, right, &operation.id())?;
             if !operation.is_about_health {
-                api.trusts_its_tokens()?;
+                api.check_tokens_are_current()?;
             }
             request.check_query(&operation.query_names())?;
-            handler(Context { api, caller: &caller, request: &mut request }).await.map(unbuffered)
+            handler(Context { api, caller: &caller, request: &mut request })
+                .await
+                .map(disable_proxy_buffering)
         }
     }
 }
 
 /// Tells nginx to pass events on at once. By default, it collects them.
-fn unbuffered(mut response: Response) -> Response {
+fn disable_proxy_buffering(mut response: Response) -> Response {
     if response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream") {
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     }
     response
 }
 
-fn no_method(method: &Method, allowed: &str) -> Response {
+fn method_not_allowed(method: &Method, allowed: &str) -> Response {
     let detail = format!("this path does not support {method}, only {allowed}");
     let mut response = Problem::new(Code::MethodNotAllowed, detail).into_response();
     set_header(&mut response, header::ALLOW, allowed);

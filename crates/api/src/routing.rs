@@ -6,7 +6,7 @@ use warp::http::Method;
 
 use crate::declaration::{Declaration, Operation as _, parameters};
 use crate::operations::{self, repos};
-use crate::request::Captured;
+use crate::request::PathValues;
 
 /// Each operation with the parts of its path. Every request is compared with all of them.
 static PATHS: LazyLock<Vec<(&Declaration, Vec<&str>)>> = LazyLock::new(|| {
@@ -16,7 +16,7 @@ static PATHS: LazyLock<Vec<(&Declaration, Vec<&str>)>> = LazyLock::new(|| {
 
 /// Why no operation was found.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum FindError {
+pub(crate) enum RoutingError {
     /// The API has no such path.
     Path,
     /// The path exists, but only with these methods.
@@ -27,50 +27,50 @@ pub(crate) enum FindError {
 ///
 /// If several paths match, the one with the most fixed parts wins, whatever the method:
 /// `/v1/repos/a/dispatch` is never the repository `a/dispatch`, which is written `/v1/repos/a%2Fdispatch`.
-/// The exception is in [`is_name_of_repo`], for which `is_repo` says whether a name is registered.
+/// The exception is in [`is_repo_name`], for which `is_repo` says whether a name is registered.
 ///
 /// # Errors
-/// [`FindError`].
+/// [`RoutingError`].
 pub(crate) fn find(
     method: &Method,
     segments: &[String],
     is_repo: impl Fn(&str) -> bool,
-) -> Result<(&'static Declaration, Captured), FindError> {
+) -> Result<(&'static Declaration, PathValues), RoutingError> {
     let matching = PATHS.iter().filter_map(|(operation, parts)| {
-        let (fixed, captured) = captured(parts, segments)?;
-        let gives_way = operation.path == repos::ListWorkflows::DECLARATION.path
-            && is_name_of_repo(method, &segments[2..], &is_repo);
-        (!gives_way).then_some((fixed, *operation, captured))
+        let (fixed, path_values) = match_path(parts, segments)?;
+        let names_repo = operation.path == repos::ListWorkflows::DECLARATION.path
+            && is_repo_name(method, &segments[2..], &is_repo);
+        (!names_repo).then_some((fixed, *operation, path_values))
     });
     let all: Vec<_> = matching.collect();
-    let most = all.iter().map(|(fixed, ..)| *fixed).max().ok_or(FindError::Path)?;
-    let wanted = if *method == Method::HEAD { &Method::GET } else { method };
+    let max_fixed = all.iter().map(|(fixed, ..)| *fixed).max().ok_or(RoutingError::Path)?;
+    let method = if *method == Method::HEAD { &Method::GET } else { method };
     let mut others = Vec::new();
-    for (_, operation, captured) in all.into_iter().filter(|(fixed, ..)| *fixed == most) {
-        if operation.method == *wanted {
-            return Ok((operation, captured));
+    for (_, operation, path_values) in all.into_iter().filter(|(fixed, ..)| *fixed == max_fixed) {
+        if operation.method == *method {
+            return Ok((operation, path_values));
         }
         others.push(operation.method.as_str());
         if operation.method == Method::GET {
             others.push("HEAD");
         }
     }
-    Err(FindError::Method(others))
+    Err(RoutingError::Method(others))
 }
 
 /// Whether `acme/workflows` is a repository rather than the workflows of `acme`. Such names are common, and
 /// programs for release 0.1 write them without `%2F`.
-fn is_name_of_repo(method: &Method, parts: &[String], is_repo: impl Fn(&str) -> bool) -> bool {
+fn is_repo_name(method: &Method, parts: &[String], is_repo: impl Fn(&str) -> bool) -> bool {
     !parts.iter().any(|part| part.contains('/'))
         && (matches!(*method, Method::PUT | Method::DELETE) || is_repo(&parts.join("/")))
 }
 
 /// If the path matches: the number of its fixed parts, and the values for its names.
-fn captured(parts: &[&'static str], segments: &[String]) -> Option<(usize, Captured)> {
+fn match_path(parts: &[&'static str], segments: &[String]) -> Option<(usize, PathValues)> {
     if parts.len() > segments.len() {
         return None;
     }
-    let (mut fixed, mut captured, mut at) = (0, Vec::new(), 0);
+    let (mut fixed, mut path_values, mut at) = (0, Vec::new(), 0);
     for (index, part) in parts.iter().enumerate() {
         let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) else {
             if segments.get(at)? != part {
@@ -87,21 +87,21 @@ fn captured(parts: &[&'static str], segments: &[String]) -> Option<(usize, Captu
             at + 1
         };
         let value = segments.get(at..end).filter(|taken| !taken.is_empty())?.join("/");
-        captured.push((name, value));
+        path_values.push((name, value));
         at = end;
     }
-    (at == segments.len()).then_some((fixed, Captured(captured)))
+    (at == segments.len()).then_some((fixed, PathValues(path_values)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn found(method: Method, path: &str) -> Result<(String, Captured), FindError> {
+    fn found(method: Method, path: &str) -> Result<(String, PathValues), RoutingError> {
         let segments: Vec<_> =
             path.trim_matches('/').split('/').map(|part| part.replace("%2F", "/")).collect();
         find(&method, &segments, |name| name == "a/b/workflows")
-            .map(|(operation, captured)| (operation.id(), captured))
+            .map(|(operation, path_values)| (operation.id(), path_values))
     }
 
     #[test]
@@ -117,30 +117,30 @@ mod tests {
             ("/v1/attempts/j/1/artifacts/x/y", "readArtifact", "path", "x/y"),
             ("/v1/attempts/j/1/artifacts/log", "readArtifact", "path", "log"),
         ] {
-            let (id, captured) = found(Method::GET, path).unwrap();
-            assert_eq!((&*id, captured.get(name)), (operation, value), "{path}");
+            let (id, path_values) = found(Method::GET, path).unwrap();
+            assert_eq!((&*id, path_values.get(name)), (operation, value), "{path}");
         }
-        let (id, captured) = found(Method::POST, "/v1/hooks/a/b").unwrap();
-        assert_eq!((&*id, captured.get("repo")), ("receiveWebhook", "a/b"));
-        let (id, captured) = found(Method::PUT, "/v1/repos/a/workflows").unwrap();
-        assert_eq!((&*id, captured.get("repo")), ("putRepo", "a/workflows"));
+        let (id, path_values) = found(Method::POST, "/v1/hooks/a/b").unwrap();
+        assert_eq!((&*id, path_values.get("repo")), ("receiveWebhook", "a/b"));
+        let (id, path_values) = found(Method::PUT, "/v1/repos/a/workflows").unwrap();
+        assert_eq!((&*id, path_values.get("repo")), ("putRepo", "a/workflows"));
     }
 
     #[test]
     fn a_path_belongs_to_one_template_whatever_the_method() {
-        assert_eq!(found(Method::PUT, "/v1/repos/a/dispatch"), Err(FindError::Method(vec!["POST"])));
+        assert_eq!(found(Method::PUT, "/v1/repos/a/dispatch"), Err(RoutingError::Method(vec!["POST"])));
         assert_eq!(
             found(Method::POST, "/v1/repos/a"),
-            Err(FindError::Method(vec!["GET", "HEAD", "PUT", "DELETE"]))
+            Err(RoutingError::Method(vec!["GET", "HEAD", "PUT", "DELETE"]))
         );
-        assert_eq!(found(Method::PATCH, "/healthz"), Err(FindError::Method(vec!["GET", "HEAD"])));
+        assert_eq!(found(Method::PATCH, "/healthz"), Err(RoutingError::Method(vec!["GET", "HEAD"])));
         assert!(found(Method::HEAD, "/v1/runs").is_ok());
     }
 
     #[test]
     fn unknown_paths_are_not_found() {
         for path in ["/", "/v1", "/v1/nothing", "/v1/hooks", "/v1/runs/a/b/c", "/v1/jobs/a/log", "/v2/runs"] {
-            assert_eq!(found(Method::GET, path), Err(FindError::Path), "{path}");
+            assert_eq!(found(Method::GET, path), Err(RoutingError::Path), "{path}");
         }
     }
 }

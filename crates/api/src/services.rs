@@ -20,12 +20,12 @@ use crate::query::Queries;
 use crate::request::Request;
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Few questions go to the leader at once, because heartbeats count towards the same limit of the gateway.
-static QUESTIONS: Semaphore = Semaphore::const_new(8);
+/// Limits concurrent requests to the leader, because they share the gateway's limit with heartbeats.
+static ABSENCE_PERMITS: Semaphore = Semaphore::const_new(8);
 /// How long to wait until this node has applied a change that is committed.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What handlers work with.
+/// The services and limits of this node, shared by all requests.
 pub struct Api {
     /// The replicated state.
     pub store: Store,
@@ -112,15 +112,15 @@ impl Api {
             tokio::select! {
                         () = shutdown.cancelled() => {}
                         () = health.until_leaderless_for(leaderless_limit) => {}
-                        () = auth::ended(store, token) => {}
+                        () = auth::token_ended(store, token) => {}
             }
         }
     }
 
     /// Refuses requests that lead to new jobs while the queue is full. This limit is soft: jobs of a delivery
     /// or rerun are counted only once they exist. For submits, the state machine enforces it exactly.
-    pub(crate) fn admit(&self) -> Result<(), Problem> {
-        self.has_room()?;
+    pub(crate) fn admit_new_jobs(&self) -> Result<(), Problem> {
+        self.check_disk_space()?;
         let (open, limit) = (self.store.state().open_jobs, self.max_open_jobs());
         if open < limit { Ok(()) } else { Err(Refusal::QueueFull { open, limit }.into()) }
     }
@@ -131,7 +131,7 @@ impl Api {
     }
 
     /// Refuses a request if this node may have missed that its token was revoked.
-    pub fn trusts_its_tokens(&self) -> Result<(), Problem> {
+    pub fn check_tokens_are_current(&self) -> Result<(), Problem> {
         if !self.health.is_leaderless_for(self.http.leaderless_reads()) {
             return Ok(());
         }
@@ -156,7 +156,7 @@ impl Api {
     }
 
     /// Refuses new work while this node's disk is nearly full, even if the leader has enough space.
-    pub(crate) fn has_room(&self) -> Result<(), Problem> {
+    pub(crate) fn check_disk_space(&self) -> Result<(), Problem> {
         if self.store.space() == Space::Enough {
             return Ok(());
         }
@@ -184,7 +184,7 @@ impl Api {
     pub async fn absences(&self) -> Absences {
         let Some(leader) = self.store.live_leader() else { return Absences::new() };
         let call = async {
-            let _permit = QUESTIONS.acquire().await;
+            let _permit = ABSENCE_PERMITS.acquire().await;
             self.gateway.call(leader, gateway::Request::Absences).await
         };
         match tokio::time::timeout(LEADER_TIMEOUT, call).await {
@@ -194,7 +194,7 @@ impl Api {
     }
 
     /// None if the job does not exist.
-    pub async fn why(&self, queries: &Queries, id: JobId) -> Result<Option<WhyView>, Problem> {
+    pub async fn explain_job(&self, queries: &Queries, id: JobId) -> Result<Option<WhyView>, Problem> {
         let absences = if queries.is_queued(id) { self.absences().await } else { Absences::new() };
         queries.scan(move |queries| queries.why_view(id, now(), absences)).await
     }

@@ -22,13 +22,13 @@ const DEADLINES: [(&str, &str); 4] = [
 ];
 
 enum Action {
-    Run(RunId, OnRun),
+    Run(RunId, RunAction),
     /// False ends the drain.
     Drain(NodeName, bool),
 }
 
 #[derive(Clone, Copy)]
-enum OnRun {
+enum RunAction {
     Cancel,
     Pause,
     Resume,
@@ -40,7 +40,7 @@ enum OnRun {
     RejectJob(JobId),
 }
 
-struct Question {
+struct Confirmation {
     title: String,
     consequences: Markup,
     button: &'static str,
@@ -48,7 +48,7 @@ struct Question {
 
 /// A link to a confirmation, for those who may act on runs.
 pub(super) fn button(visit: &Visit, path: &str, label: &str) -> Markup {
-    html! { @if visit.may(Right::Submit) { a.button href=(path) { (label) } } }
+    html! { @if visit.has_right(Right::Submit) { a.button href=(path) { (label) } } }
 }
 
 /// The buttons in the heading of a run's page.
@@ -68,26 +68,26 @@ pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run
 /// The buttons in the heading of a node's page.
 pub(super) fn node_buttons(visit: &Visit, node: &domain::Node) -> Markup {
     let (verb, label) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
-    html! { @if visit.may(Right::Admin) { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
+    html! { @if visit.has_right(Right::Admin) { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
 }
 
 impl Action {
     fn from_path(segments: &[String]) -> Result<Self, Problem> {
         let path: Vec<_> = segments.iter().map(String::as_str).collect();
         let run = |id, action| Ok(Self::Run(parse("run", id)?, action));
-        let job = |id, action: fn(JobId) -> OnRun| {
+        let job = |id, action: fn(JobId) -> RunAction| {
             parse("job", id).map(|job: JobId| Self::Run(job.run, action(job)))
         };
         match path[..] {
-            ["runs", id, "cancel"] => run(id, OnRun::Cancel),
-            ["runs", id, "pause"] => run(id, OnRun::Pause),
-            ["runs", id, "resume"] => run(id, OnRun::Resume),
-            ["runs", id, "approve"] => run(id, OnRun::Approve),
-            ["runs", id, "rerun"] => run(id, OnRun::Rerun),
-            ["runs", id, "rerun-failed"] => run(id, OnRun::RerunFailed),
-            ["jobs", id, "rerun"] => job(id, OnRun::RerunJob),
-            ["jobs", id, "approve"] => job(id, OnRun::ApproveJob),
-            ["jobs", id, "reject"] => job(id, OnRun::RejectJob),
+            ["runs", id, "cancel"] => run(id, RunAction::Cancel),
+            ["runs", id, "pause"] => run(id, RunAction::Pause),
+            ["runs", id, "resume"] => run(id, RunAction::Resume),
+            ["runs", id, "approve"] => run(id, RunAction::Approve),
+            ["runs", id, "rerun"] => run(id, RunAction::Rerun),
+            ["runs", id, "rerun-failed"] => run(id, RunAction::RerunFailed),
+            ["jobs", id, "rerun"] => job(id, RunAction::RerunJob),
+            ["jobs", id, "approve"] => job(id, RunAction::ApproveJob),
+            ["jobs", id, "reject"] => job(id, RunAction::RejectJob),
             ["nodes", name, verb @ ("drain" | "undrain")] => {
                 Ok(Self::Drain(parse("node", name)?, verb == "drain"))
             }
@@ -95,7 +95,7 @@ impl Action {
         }
     }
 
-    fn back(&self) -> String {
+    fn return_path(&self) -> String {
         match self {
             Self::Run(id, _) => format!("/runs/{id}"),
             Self::Drain(name, _) => format!("/nodes/{name}"),
@@ -105,15 +105,15 @@ impl Action {
 
 pub(super) fn confirmation(visit: &Visit) -> Result<Page, Problem> {
     let action = Action::from_path(&visit.request.segments)?;
-    let (section, Question { title, consequences, button }) = match &action {
-        Action::Run(id, action) => (Section::Runs, ask_about_run(&visit.queries(), *id, *action)?),
-        Action::Drain(name, drain) => (Section::Nodes, ask_about_drain(&visit.queries(), name, *drain)?),
+    let (section, Confirmation { title, consequences, button }) = match &action {
+        Action::Run(id, action) => (Section::Runs, run_confirmation(&visit.queries(), *id, *action)?),
+        Action::Drain(name, drain) => (Section::Nodes, drain_confirmation(&visit.queries(), name, *drain)?),
     };
-    let is_final = matches!(action, Action::Run(_, OnRun::Cancel | OnRun::RejectJob(_)));
+    let is_final = matches!(action, Action::Run(_, RunAction::Cancel | RunAction::RejectJob(_)));
     let body = html! {
         form.card.dialog method="post" {
             h1 { (title) } (consequences) (visit.hidden_fields())
-            div.actions { button.primary[!is_final].danger[is_final] { (button) } a.button href=(action.back()) { "Back" } }
+            div.actions { button.primary[!is_final].danger[is_final] { (button) } a.button href=(action.return_path()) { "Back" } }
         }
     };
     Ok(Page::new(section, title, body))
@@ -121,7 +121,7 @@ pub(super) fn confirmation(visit: &Visit) -> Result<Page, Problem> {
 
 pub(super) async fn perform(visit: &Visit, form: &Form) -> Answer {
     let action = Action::from_path(&visit.request.segments)?;
-    let mut next_page = action.back();
+    let mut next_page = action.return_path();
     match action {
         Action::Run(id, action) => {
             if let Some(new_run) = perform_on_run(visit, form, id.to_string(), action).await? {
@@ -144,89 +144,94 @@ async fn perform_on_run(
     visit: &Visit,
     form: &Form,
     run: String,
-    action: OnRun,
+    action: RunAction,
 ) -> Result<Option<String>, Problem> {
     let rerun = |run, jobs, job| async {
         Ok(Some(visit.post(runs::RerunRun { run, jobs, job }, form, &()).await?.id))
     };
     let force = Some(!form.get("force").is_empty());
     match action {
-        OnRun::Cancel => visit.post(runs::CancelRun { run, force }, form, &()).await.map(|_| None),
-        OnRun::Pause => visit.post(runs::PauseRun { run }, form, &()).await.map(|_| None),
-        OnRun::Resume => visit.post(runs::ResumeRun { run }, form, &()).await.map(|_| None),
-        OnRun::Approve => visit.post(runs::ApproveRun { run }, form, &()).await.map(|_| None),
-        OnRun::Rerun => rerun(run, None, None).await,
-        OnRun::RerunFailed => rerun(run, Some("failed".to_owned()), None).await,
-        OnRun::RerunJob(job) => rerun(run, None, Some(job.to_string())).await,
-        OnRun::ApproveJob(job) => {
+        RunAction::Cancel => visit.post(runs::CancelRun { run, force }, form, &()).await.map(|_| None),
+        RunAction::Pause => visit.post(runs::PauseRun { run }, form, &()).await.map(|_| None),
+        RunAction::Resume => visit.post(runs::ResumeRun { run }, form, &()).await.map(|_| None),
+        RunAction::Approve => visit.post(runs::ApproveRun { run }, form, &()).await.map(|_| None),
+        RunAction::Rerun => rerun(run, None, None).await,
+        RunAction::RerunFailed => rerun(run, Some("failed".to_owned()), None).await,
+        RunAction::RerunJob(job) => rerun(run, None, Some(job.to_string())).await,
+        RunAction::ApproveJob(job) => {
             visit.post(jobs::ApproveJob { job: job.to_string() }, form, &()).await.map(|_| None)
         }
-        OnRun::RejectJob(job) => {
+        RunAction::RejectJob(job) => {
             visit.post(jobs::RejectJob { job: job.to_string() }, form, &()).await.map(|_| None)
         }
     }
 }
 
-fn ask_about_run(queries: &Queries, id: RunId, action: OnRun) -> Result<Question, Problem> {
+fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<Confirmation, Problem> {
     let run = queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?;
     let job = |id: JobId| queries.job(id).ok_or_else(|| Problem::not_found("job", &id));
     let (label, commit) = (run_label(queries, run), short_commit(&run.event.commit));
-    let say = |words: &str| html! { p { (words) } };
+    let paragraph = |words: &str| html! { p { (words) } };
     let (title, consequences, button) = match action {
-        OnRun::Cancel => (format!("Cancel {label}?"), cancel(queries, id), "Cancel run"),
-        OnRun::Pause => (
+        RunAction::Cancel => (format!("Cancel {label}?"), cancel(queries, id), "Cancel run"),
+        RunAction::Pause => (
             format!("Pause {label}?"),
-            say("Its containers freeze and no more jobs start until you resume it."),
+            paragraph("Its containers freeze and no more jobs start until you resume it."),
             "Pause run",
         ),
-        OnRun::Resume => {
-            (format!("Resume {label}?"), say("Its jobs continue where they stopped."), "Resume run")
+        RunAction::Resume => {
+            (format!("Resume {label}?"), paragraph("Its jobs continue where they stopped."), "Resume run")
         }
-        OnRun::Approve => (format!("Approve {label}?"), say("Its jobs start."), "Approve and run"),
-        OnRun::Rerun => (format!("Rerun {label}?"), say("A new run repeats all jobs."), "Rerun all jobs"),
-        OnRun::RerunFailed => (
+        RunAction::Approve => (format!("Approve {label}?"), paragraph("Its jobs start."), "Approve and run"),
+        RunAction::Rerun => {
+            (format!("Rerun {label}?"), paragraph("A new run repeats all jobs."), "Rerun all jobs")
+        }
+        RunAction::RerunFailed => (
             format!("Rerun the failed jobs of {label}?"),
             rerun(queries, id, RerunScope::Failed)?,
             "Rerun failed jobs",
         ),
-        OnRun::RerunJob(one) => (
+        RunAction::RerunJob(one) => (
             format!("Rerun {}?", job_name(job(one)?)),
             rerun(queries, id, RerunScope::Job(one.index))?,
             "Rerun job",
         ),
-        OnRun::ApproveJob(one) => {
+        RunAction::ApproveJob(one) => {
             let environment = job(one)?.environment.as_deref().unwrap_or_default();
             let words =
                 format!("The job runs commit {commit} with the secrets of the environment {environment}.");
-            (format!("Approve {} in {label}?", job_name(job(one)?)), say(&words), "Approve job")
+            (format!("Approve {} in {label}?", job_name(job(one)?)), paragraph(&words), "Approve job")
         }
-        OnRun::RejectJob(one) => (
+        RunAction::RejectJob(one) => (
             format!("Reject {} in {label}?", job_name(job(one)?)),
-            say("The job fails without running."),
+            paragraph("The job fails without running."),
             "Reject job",
         ),
     };
     // A rerun counts as an approval.
-    let starts = matches!(action, OnRun::Approve | OnRun::Rerun | OnRun::RerunFailed | OnRun::RerunJob(_));
+    let starts = matches!(
+        action,
+        RunAction::Approve | RunAction::Rerun | RunAction::RerunFailed | RunAction::RerunJob(_)
+    );
     let consequences = html! {
         (consequences)
         @if starts && run.event.needs_approval() {
             p.notice.held { "This runs code from a fork on your nodes. Read commit " (commit) " first." }
         }
     };
-    Ok(Question { title, consequences, button })
+    Ok(Confirmation { title, consequences, button })
 }
 
-fn names(queries: &Queries, jobs: &[JobId]) -> Markup {
+fn job_list(queries: &Queries, jobs: &[JobId]) -> Markup {
     html! { ul { @for job in jobs.iter().filter_map(|id| queries.job(*id)) { li { (job_name(job)) } } } }
 }
 
 fn cancel(queries: &Queries, run: RunId) -> Markup {
-    let lasting = queries.jobs_after_cancel(run);
+    let remaining = queries.jobs_after_cancel(run);
     html! {
-        @if lasting.is_empty() { p { "All unfinished jobs stop." } } @else {
+        @if remaining.is_empty() { p { "All unfinished jobs stop." } } @else {
             p { "Unfinished jobs stop. These may still run because of their " code { "if:" } " condition:" }
-            (names(queries, &lasting))
+            (job_list(queries, &remaining))
             label.check { input type="checkbox" name="force"; "Stop these too" }
         }
     }
@@ -235,15 +240,15 @@ fn cancel(queries: &Queries, run: RunId) -> Markup {
 fn rerun(queries: &Queries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
     Ok(html! {
         p { "A new run repeats these jobs, and reuses the outputs and artifacts of the others:" }
-        (names(queries, &queries.jobs_to_rerun(run, scope)?))
+        (job_list(queries, &queries.jobs_to_rerun(run, scope)?))
     })
 }
 
-fn ask_about_drain(queries: &Queries, name: &NodeName, drain: bool) -> Result<Question, Problem> {
+fn drain_confirmation(queries: &Queries, name: &NodeName, drain: bool) -> Result<Confirmation, Problem> {
     let running = queries.jobs_on_node(queries.node_named(name.as_str())?.0).count();
     if !drain {
         let consequences = html! { p { "The node takes new jobs again." } };
-        return Ok(Question {
+        return Ok(Confirmation {
             title: format!("Stop draining {name}?"),
             consequences,
             button: "Stop draining",
@@ -256,5 +261,5 @@ fn ask_about_drain(queries: &Queries, name: &NodeName, drain: bool) -> Result<Qu
         }
         label.field { "Running jobs" select name="deadline" { (options(DEADLINES, "")) } }
     };
-    Ok(Question { title: format!("Drain {name}?"), consequences, button: "Drain node" })
+    Ok(Confirmation { title: format!("Drain {name}?"), consequences, button: "Drain node" })
 }

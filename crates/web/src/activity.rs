@@ -19,7 +19,7 @@ struct Interval {
     failed: u64,
     cancelled: u64,
     placed: u64,
-    waited: u64,
+    total_wait: u64,
     longest_wait: u64,
 }
 
@@ -46,7 +46,7 @@ impl Activity {
     }
 
     /// Cost: O(jobs).
-    pub(super) fn of(queries: &Queries, now: u64) -> [Self; 2] {
+    pub(super) fn from_state(queries: &Queries, now: u64) -> [Self; 2] {
         let mut both = Self::hour_and_day(now.max(queries.cluster_time().0));
         for (_, job) in
             queries.jobs().filter(|(id, job)| job.attempts > 0 && queries.reused_from(**id).is_none())
@@ -67,7 +67,7 @@ impl Activity {
             && let Some(interval) = self.interval(job.placed_at)
         {
             interval.placed += 1;
-            interval.waited += wait;
+            interval.total_wait += wait;
             interval.longest_wait = interval.longest_wait.max(wait);
         }
         match (job.outcome(), self.interval(job.finished_at)) {
@@ -85,7 +85,7 @@ impl Activity {
             Chart { caption: &caption, since: self.since, unit, columns: &columns }.draw()
         };
         let finished = count(sum(|one| one.succeeded + one.failed + one.cancelled) as usize, "job");
-        let mean = duration::format(sum(|one| one.waited) / sum(|one| one.placed).max(1));
+        let mean = duration::format(sum(|one| one.total_wait) / sum(|one| one.placed).max(1));
         let longest = duration::format(self.intervals.iter().map(|one| one.longest_wait).max().unwrap_or(0));
         let body = html! {
             (chart(format!("{finished} finished, {} failed", sum(|one| one.failed)), |jobs| count(jobs as usize, "job"), outcomes))
@@ -107,7 +107,7 @@ fn outcomes(one: &Interval) -> Column {
 }
 
 fn mean_wait(one: &Interval) -> Column {
-    let mean = one.waited / one.placed.max(1);
+    let mean = one.total_wait / one.placed.max(1);
     Column { parts: vec![(Status::Queued, mean)], tooltip: duration::format(mean) }
 }
 

@@ -14,26 +14,26 @@ use domain::{Outcome, RepoId, RepoName, Right, Run, RunId};
 use maud::{Markup, PreEscaped, html};
 use warp::http::{StatusCode, header};
 
-use crate::fragments::{repo_name, status_of};
+use crate::fragments::{outcome_status, repo_name};
 use crate::html::badge::{self, xml_text};
 use crate::reply::{self, no_page};
 use crate::sign_in;
-use crate::visit::{parse, value_of};
+use crate::visit::{form_value, parse};
 
 /// The status of one workflow on one branch.
-struct Standing {
+struct WorkflowStatus {
     newest: (RunId, Run),
     /// The newest run that succeeded or failed.
-    decided: Option<(RunId, Run)>,
+    last_result: Option<(RunId, Run)>,
     is_building: bool,
 }
 
 /// By repository and path, for `branch` or else the default branch. Cost: O(runs).
-fn standings(
+fn workflow_statuses(
     queries: &Queries,
     only: Option<RepoId>,
     branch: &str,
-) -> BTreeMap<(RepoId, Arc<str>), Standing> {
+) -> BTreeMap<(RepoId, Arc<str>), WorkflowStatus> {
     let mut all = BTreeMap::new();
     for (id, run) in queries.runs().rev() {
         let Some(repo) = run.repo.filter(|repo| only.is_none_or(|only| only == *repo)) else { continue };
@@ -46,15 +46,16 @@ fn standings(
         if !counts || !run.event.counts_for_ref() || queries.repo(repo).is_none() {
             continue;
         }
-        let new = || Standing { newest: (*id, run.clone()), decided: None, is_building: false };
-        let standing = all.entry((repo, Arc::clone(&run.path))).or_insert_with(new);
+        let new = || WorkflowStatus { newest: (*id, run.clone()), last_result: None, is_building: false };
+        let workflow = all.entry((repo, Arc::clone(&run.path))).or_insert_with(new);
         match run.outcome {
-            None => standing.is_building = true,
+            None => workflow.is_building = true,
             Some(Outcome::Cancelled | Outcome::Skipped) => {}
             // The rerun of an old commit says nothing about the branch.
-            Some(_) if standing.decided.as_ref().is_some_and(|(_, known)| known.delivery >= run.delivery) => {
+            Some(_)
+                if workflow.last_result.as_ref().is_some_and(|(_, known)| known.delivery >= run.delivery) => {
             }
-            Some(_) => standing.decided = Some((*id, run.clone())),
+            Some(_) => workflow.last_result = Some((*id, run.clone())),
         }
     }
     all
@@ -72,7 +73,7 @@ fn is_current(queries: &Queries, repo: RepoId, run: &Run) -> bool {
 
 /// Accepts a session, a bearer token, or a token as the password of Basic authentication.
 async fn authenticate(api: &Api, request: &Request) -> Result<Option<Caller>, Problem> {
-    api.trusts_its_tokens()?;
+    api.check_tokens_are_current()?;
     if let Ok(Some(session)) = sign_in::session(api, request).await {
         return Ok(Some(session.caller));
     }
@@ -94,35 +95,38 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
         || Problem::new(Code::NotFound, format!("{name} does not exist, or its badges are private"));
     let (repo, _) = queries.find_repo(&name).filter(|_| is_public || caller.is_some()).ok_or_else(missing)?;
     let (workflow, branch) =
-        (value_of(&request.query, "workflow"), value_of(&request.query, "branch").to_owned());
-    let all = queries.scan(move |queries| standings(queries, Some(repo), &branch)).await?;
-    let is_wanted = |run: &&Run| {
+        (form_value(&request.query, "workflow"), form_value(&request.query, "branch").to_owned());
+    let all = queries.scan(move |queries| workflow_statuses(queries, Some(repo), &branch)).await?;
+    let is_selected = |run: &&Run| {
         ["", &run.name, &run.path, run.path.rsplit('/').next().unwrap_or_default()].contains(&workflow)
     };
-    let runs = all.values().filter_map(|one| Some(&one.decided.as_ref()?.1)).filter(is_wanted);
+    let runs = all.values().filter_map(|one| Some(&one.last_result.as_ref()?.1)).filter(is_selected);
     let worst = runs.max_by_key(|run| run.outcome != Some(Outcome::Succeeded));
     let label = worst.filter(|_| !workflow.is_empty()).map_or("build", |run| &run.name);
-    Ok(reply::text("image/svg+xml", badge::draw(label, worst.and_then(|run| run.outcome).map(status_of))))
+    Ok(reply::text(
+        "image/svg+xml",
+        badge::draw(label, worst.and_then(|run| run.outcome).map(outcome_status)),
+    ))
 }
 
 pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {
     let Some(caller) = authenticate(api, request).await? else {
         let refusal = reply::text("text/plain", "send an API token as the password\n".to_owned());
-        let refusal = reply::with(refusal, header::WWW_AUTHENTICATE, "Basic realm=\"troupe\"");
+        let refusal = reply::with_header(refusal, header::WWW_AUTHENTICATE, "Basic realm=\"troupe\"");
         return Ok(reply::with_status(refusal, StatusCode::UNAUTHORIZED));
     };
-    let (queries, branch) = (api.queries(Some(&caller)), value_of(&request.query, "branch").to_owned());
-    let all = queries.scan(move |queries| standings(queries, None, &branch)).await?;
+    let (queries, branch) = (api.queries(Some(&caller)), form_value(&request.query, "branch").to_owned());
+    let all = queries.scan(move |queries| workflow_statuses(queries, None, &branch)).await?;
     let base = api.http.base_url(request.header("host").unwrap_or_default());
     let document = html! {
         (PreEscaped(r#"<?xml version="1.0" encoding="UTF-8"?>"#))
-        Projects { @for standing in all.values() { (project(&queries, &base, standing)) } }
+        Projects { @for workflow in all.values() { (project(&queries, &base, workflow)) } }
     };
     Ok(reply::text("application/xml", document.into_string()))
 }
 
-fn project(queries: &Queries, base: &str, standing: &Standing) -> Markup {
-    let (id, run) = standing.decided.as_ref().unwrap_or(&standing.newest);
+fn project(queries: &Queries, base: &str, workflow: &WorkflowStatus) -> Markup {
+    let (id, run) = workflow.last_result.as_ref().unwrap_or(&workflow.newest);
     let status = match run.outcome {
         Some(Outcome::Succeeded) => "Success",
         Some(outcome) if outcome.is_failure() => "Failure",
@@ -130,7 +134,7 @@ fn project(queries: &Queries, base: &str, standing: &Standing) -> Markup {
     };
     html! {
         Project name={ (repo_name(queries, run).unwrap_or_default()) " :: " (xml_text(&run.name)) }
-            activity=(if standing.is_building { "Building" } else { "Sleeping" })
+            activity=(if workflow.is_building { "Building" } else { "Sleeping" })
             lastBuildStatus=(status) lastBuildLabel=(run.number)
             lastBuildTime=(rfc3339(run.finished_at.max(run.created_at).0)) webUrl={ (base) "/runs/" (id) } {}
     }

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use crate::html::{Status, widgets};
 use crate::visit::Visit;
 
-pub(super) fn status_of(outcome: Outcome) -> Status {
+pub(super) fn outcome_status(outcome: Outcome) -> Status {
     match outcome {
         Outcome::Succeeded => Status::Succeeded,
         Outcome::Failed => Status::Failed,
@@ -22,24 +22,24 @@ pub(super) fn status_of(outcome: Outcome) -> Status {
 
 pub(super) fn job_status(queries: &Queries, id: JobId, job: &Job) -> Status {
     match job.state {
-        JobState::Finished(outcome) => status_of(outcome),
+        JobState::Finished(outcome) => outcome_status(outcome),
         JobState::Waiting(_) | JobState::Deciding => Status::Waiting,
         _ if queries.is_paused(id.run) => Status::Paused,
         JobState::Queued => Status::Queued,
         JobState::Held => Status::Held,
         JobState::Placed | JobState::Running => Status::Running,
-        JobState::Open => busiest(queries, queries.group_members(id).collect()),
+        JobState::Open => most_active_status(queries, queries.group_members(id).collect()),
     }
 }
 
-fn busiest(queries: &Queries, jobs: Vec<(JobId, &Job)>) -> Status {
+fn most_active_status(queries: &Queries, jobs: Vec<(JobId, &Job)>) -> Status {
     let all: Vec<_> = jobs.into_iter().map(|(id, job)| job_status(queries, id, job)).collect();
     let order = [Status::Paused, Status::Running, Status::Queued, Status::Held];
     order.into_iter().find(|status| all.contains(status)).unwrap_or(Status::Waiting)
 }
 
 pub(super) fn run_status(queries: &Queries, id: RunId, run: &Run) -> Status {
-    run.outcome.map_or_else(|| busiest(queries, queries.jobs_of(id).collect()), status_of)
+    run.outcome.map_or_else(|| most_active_status(queries, queries.jobs_of(id).collect()), outcome_status)
 }
 
 pub(super) fn job_name(job: &Job) -> &str {
@@ -90,14 +90,18 @@ pub(super) fn short_commit(commit: &str) -> &str {
 }
 
 impl Visit {
-    /// Now, for an end that has not come yet.
-    pub(super) fn or_now(&self, end: Timestamp) -> u64 {
+    /// The end time, or the current time if there is none yet.
+    pub(super) fn end_or_now(&self, end: Timestamp) -> u64 {
         if end.0 == 0 { self.now } else { end.0 }
     }
 
     /// Empty before the start.
     pub(super) fn elapsed(&self, start: Timestamp, end: Timestamp) -> String {
-        if start.0 == 0 { String::new() } else { duration::format(self.or_now(end).saturating_sub(start.0)) }
+        if start.0 == 0 {
+            String::new()
+        } else {
+            duration::format(self.end_or_now(end).saturating_sub(start.0))
+        }
     }
 }
 

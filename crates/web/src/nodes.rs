@@ -12,12 +12,12 @@ use domain::{AttemptId, Node, NodeId};
 use maud::{Markup, html};
 
 use crate::actions;
-use crate::fragments::{job_name, job_status, run_link, status_of};
+use crate::fragments::{job_name, job_status, outcome_status, run_link};
 use crate::html::widgets::{card, fact, slots, table, table_card, tags};
 use crate::html::{Page, Section, Status};
 use crate::visit::Visit;
 
-const FINISHED_ATTEMPTS: usize = 25;
+const MAX_FINISHED_ATTEMPTS: usize = 25;
 
 pub(super) fn leader(visit: &Visit) -> Option<NodeId> {
     visit.api.store.live_leader()
@@ -42,7 +42,7 @@ pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&C
 }
 
 /// The slots, CPUs and memory that jobs have reserved.
-fn load(queries: &Queries, id: NodeId, node: &Node) -> (Markup, String, String) {
+fn reservations(queries: &Queries, id: NodeId, node: &Node) -> (Markup, String, String) {
     let ((used, busy), all) = (queries.node_usage(id), node.capacity.resources);
     let (cpus, memory) = (|millis| f64::from(millis) / 1000.0, |mib| size::format(u64::from(mib) << 20));
     (
@@ -56,7 +56,7 @@ pub(super) fn list(visit: &Visit) -> Page {
     let (queries, conditions) = (visit.queries(), visit.api.health.conditions());
     let rows = html! {
         @for (id, node) in by_name(&queries) {
-            @let (slots, cpus, memory) = load(&queries, id, node);
+            @let (slots, cpus, memory) = reservations(&queries, id, node);
             @let traits = queries.node_traits(id);
             tr {
                 td { a.name href={ "/nodes/" (node.name) } { (node.name) } }
@@ -80,7 +80,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
     let (id, node) = queries.node_named(name)?;
     let finished = queries.scan(move |queries| last_finished(queries, id)).await?;
     let running: Vec<_> = queries.jobs_on_node(id).map(|(id, job)| job.attempt_id(id)).collect();
-    let (slots, cpus, memory) = load(&queries, id, node);
+    let (slots, cpus, memory) = reservations(&queries, id, node);
     let condition = visit.api.health.conditions().remove(&id);
     let view = queries.node_view(id, node, condition.as_ref());
 
@@ -120,7 +120,7 @@ fn last_finished(queries: &Queries, node: NodeId) -> Vec<AttemptId> {
     for (id, attempt) in queries.attempts() {
         if attempt.node == node && attempt.outcome.is_some() && queries.reused_from(id.job).is_none() {
             last.insert((Reverse(attempt.finished_at), *id));
-            if last.len() > FINISHED_ATTEMPTS {
+            if last.len() > MAX_FINISHED_ATTEMPTS {
                 last.pop_last();
             }
         }
@@ -134,7 +134,7 @@ fn attempts(visit: &Visit, queries: &Queries, title: &str, ids: &[AttemptId]) ->
         @for (id, attempt, job) in all {
             tr {
                 td {
-                    (attempt.outcome.map_or_else(|| job_status(queries, id.job, job), status_of).icon()) " "
+                    (attempt.outcome.map_or_else(|| job_status(queries, id.job, job), outcome_status).icon()) " "
                     a.name href={ "/jobs/" (id.job) "?attempt=" (id.number) } { (job_name(job)) }
                 }
                 td { (run_link(queries, id.job.run)) } td { (id.number) } td { (visit.time(attempt.placed_at.0)) }

@@ -16,8 +16,8 @@ use crate::visit::Visit;
 use crate::{nodes, queue};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-const NODES: usize = 12;
-const ROWS: usize = 6;
+const MAX_NODES: usize = 12;
+const MAX_ROWS: usize = 6;
 
 /// The newest runs that are open, or those that are finished.
 fn runs(queries: &Queries, open: bool) -> impl Iterator<Item = RunId> {
@@ -29,11 +29,16 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
     let absences = if has_leader { visit.api.absences().await } else { Absences::new() };
     let (queries, now) = (visit.queries(), visit.now);
-    let (activity, under_way, [open, finished], turns) = queries
+    let (activity, open_runs, [open, finished], turns) = queries
         .scan(move |queries| {
-            let newest = |open| runs(queries, open).take(ROWS).collect::<Vec<_>>();
-            let turns = queries.next_turns(Timestamp(now), absences, ROWS);
-            (Activity::of(queries, now), runs(queries, true).count(), [true, false].map(newest), turns)
+            let newest = |open| runs(queries, open).take(MAX_ROWS).collect::<Vec<_>>();
+            let turns = queries.next_turns(Timestamp(now), absences, MAX_ROWS);
+            (
+                Activity::from_state(queries, now),
+                runs(queries, true).count(),
+                [true, false].map(newest),
+                turns,
+            )
         })
         .await?;
     let conditions = visit.api.health.conditions();
@@ -45,7 +50,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let body = html! {
         div.heading { h1 { "Overview" } }
         dl.card.facts.large {
-            (fact("Runs in progress", html! { a.name href="/runs?outcome=open" { (under_way) } }))
+            (fact("Runs in progress", html! { a.name href="/runs?outcome=open" { (open_runs) } }))
             (fact("Jobs queued", html! { a.name href="/queue" { (queries.queue_length()) } }))
             (fact("Slots busy", format!("{busy} of {total}")))
             (fact("Nodes up", html! { a.name href="/nodes" { (live.len()) " of " (queries.nodes().count()) } }))
@@ -53,17 +58,17 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         }
         (card("Nodes", html! {
             ul.nodes {
-                @for (id, node) in nodes::by_name(&queries).into_iter().take(NODES) {
+                @for (id, node) in nodes::by_name(&queries).into_iter().take(MAX_NODES) {
                     li {
                         div.actions { a.name href={ "/nodes/" (node.name) } { (node.name) } (nodes::pills(visit, id, node, conditions.get(&id))) }
                         (slots(queries.node_usage(id).1, node.capacity.slots))
                     }
                 }
             }
-            (more(queries.nodes().count(), NODES))
+            (more(queries.nodes().count(), MAX_NODES))
         }))
         div.columns {
-            (card("In progress", html! { (run_list(visit, &queries, &open, "Nothing is running.")) (more(under_way, ROWS)) }))
+            (card("In progress", html! { (run_list(visit, &queries, &open, "Nothing is running.")) (more(open_runs, MAX_ROWS)) }))
             (card("Finished", run_list(visit, &queries, &finished, "No run has finished yet.")))
         }
         div.columns { @for period in &activity { (period.draw()) } }

@@ -11,7 +11,7 @@ use crate::html::widgets::{card, empty, fact, more, table, tags};
 use crate::html::{Page, Section};
 use crate::visit::Visit;
 
-const ROWS: usize = 100;
+const MAX_ROWS: usize = 100;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let (absences, queries) = (visit.api.absences().await, visit.queries());
@@ -19,8 +19,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         .scan(|queries| {
             let held = || queries.jobs().filter(|(_, job)| job.state == JobState::Held);
             let view = queries.job_viewer(now());
-            let first = held().take(ROWS).map(|(id, job)| view(*id, job));
-            (queries.queue_view(now(), absences, ROWS), held().count(), first.collect::<Vec<_>>())
+            let first = held().take(MAX_ROWS).map(|(id, job)| view(*id, job));
+            (queries.queue_view(now(), absences, MAX_ROWS), held().count(), first.collect::<Vec<_>>())
         })
         .await?;
     let held = html! { @for job in &held { (row(visit, &queries, job, None)) } };
@@ -32,7 +32,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         }
         (scopes(&queue))
         (queued(visit, &queries, &queue.next))
-        (card("Held jobs", html! { (list(held, "No job is held.")) (more(count, ROWS)) }))
+        (card("Held jobs", html! { (list(held, "No job is held.")) (more(count, MAX_ROWS)) }))
         (deliveries(visit, &queries))
     };
     Ok(Page::new(Section::Queue, "Queue", body).live())
@@ -40,10 +40,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
 
 fn scopes(queue: &QueueView) -> Markup {
     let title = "Shares and limits";
-    let rows =
-        html! { @for cells in queue.scope_rows().take(ROWS) { tr { @for cell in cells { td { (cell) } } } } };
+    let rows = html! { @for cells in queue.scope_rows().take(MAX_ROWS) { tr { @for cell in cells { td { (cell) } } } } };
     let body = html! {
-        (table(title, &QueueView::SCOPE_COLUMNS, "None.", rows)) (more(queue.scopes.len(), ROWS))
+        (table(title, &QueueView::SCOPE_COLUMNS, "None.", rows)) (more(queue.scopes.len(), MAX_ROWS))
         p.more { "The share that uses the least for its weight goes next. Its jobs go in the order below." }
     };
     card(title, body)
@@ -84,7 +83,7 @@ fn row(visit: &Visit, queries: &Queries, view: &JobView, turn: Option<&TurnView>
 fn deliveries(visit: &Visit, queries: &Queries) -> Markup {
     let pending = queries.pending_deliveries();
     let rows = html! {
-        @for (id, delivery) in pending.take(ROWS) {
+        @for (id, delivery) in pending.take(MAX_ROWS) {
             tr {
                 td { @if let Some(repo) = queries.repo(delivery.repo) { a.name href={ "/repos/" (repo.name) } { (repo.name) } } }
                 td { (delivery.event.kind.as_str()) " " (short_ref(&delivery.event.git_ref)) }
@@ -95,5 +94,5 @@ fn deliveries(visit: &Visit, queries: &Queries) -> Markup {
     };
     let (title, columns) = ("Pushes and other events", ["Repository", "Event", "Received", "Last error"]);
     let list = table(title, &columns, "No event is waiting for its workflow files.", rows);
-    card(title, html! { (list) (more(queries.pending_delivery_count(), ROWS)) })
+    card(title, html! { (list) (more(queries.pending_delivery_count(), MAX_ROWS)) })
 }

@@ -61,7 +61,7 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
         &visit.get(ListCaches { repo: repo(), limit: Some(50), ..ListCaches::default() }).await?,
     );
     let secrets = ListSecrets { repo: repo(), environment: None };
-    let secrets = if visit.may(Right::Admin) { Some(visit.get(secrets).await?) } else { None };
+    let secrets = if visit.has_right(Right::Admin) { Some(visit.get(secrets).await?) } else { None };
     let body = html! {
         div.heading { h1 { (name) } div.actions { a.button href=(url("/runs", [("repo", name.as_str())])) { "All runs" } } }
         (card("Workflows", workflows(visit, name.as_str(), &all.items)))
@@ -95,7 +95,7 @@ fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView]) -> Markup {
                     }
                     div.actions {
                         a.button href=(badge) { "Badge" }
-                        @if workflow.dispatch && visit.may(Right::Submit) {
+                        @if workflow.dispatch && visit.has_right(Right::Submit) {
                             a.button href=(url(&format!("/dispatch/{repo}"), [this])) { "Run workflow" }
                         }
                     }

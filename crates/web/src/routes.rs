@@ -98,14 +98,14 @@ pub async fn answer(api: Arc<Api>, mut request: Request) -> Response {
     };
     let response = answer.unwrap_or_else(|problem| reply::error(&problem, None));
     if method == Method::GET && response.status() == StatusCode::SERVICE_UNAVAILABLE {
-        return reply::with(response, header::REFRESH, "3");
+        return reply::with_header(response, header::REFRESH, "3");
     }
     response
 }
 
 async fn answer_signed_in(visit: &mut Visit, route: Option<(&Handler, String)>) -> Answer {
     if visit.request.segments != ["cluster"] {
-        visit.api.trusts_its_tokens()?;
+        visit.api.check_tokens_are_current()?;
     }
     let form = if visit.request.method == Method::POST { Some(visit.form().await?) } else { None };
     match (route, form) {

@@ -1,6 +1,6 @@
 //! Signs browsers in and out, and reads their cookie.
 
-use api::operations::sessions::{self, Found};
+use api::operations::sessions::{self, SignedIn};
 use api::request::Request;
 use api::{Answer, Api, Code, Problem};
 use domain::Right;
@@ -11,7 +11,7 @@ use warp::reply::Response;
 
 use crate::html::Page;
 use crate::reply;
-use crate::visit::{Form, Visit, url, url_of, value_of};
+use crate::visit::{Form, Visit, form_value, request_url, url};
 
 /// Anybody may post this form, so it is small.
 const MAX_FORM_BYTES: u64 = 4096;
@@ -21,7 +21,7 @@ fn cookie_name(api: &Api) -> String {
     format!("troupe_{:08x}", api.queries(None).cluster_id().map_or(0, |cluster| cluster.0 as u32))
 }
 
-pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<Found>, Problem> {
+pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<SignedIn>, Problem> {
     let start = cookie_name(api) + "=";
     // The cookies of other programs on this host need not be ASCII.
     let lines =
@@ -35,13 +35,13 @@ pub(super) async fn session(api: &Api, request: &Request) -> Result<Option<Found
 
 /// Sends the browser to the form, and from there back.
 pub(super) fn required(request: &Request) -> Response {
-    let next = if request.method == Method::POST { String::new() } else { url_of(request) };
+    let next = if request.method == Method::POST { String::new() } else { request_url(request) };
     reply::redirect(&url("/sign-in", [("next", if next == "/" { "" } else { &next })]))
 }
 
 /// The page to show after signing in. Never one of another site: browsers read `//` and `/\` as a host.
 fn next(request: &Request) -> &str {
-    let path = value_of(&request.query, "next");
+    let path = form_value(&request.query, "next");
     let is_plain = path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && path.starts_with('/') && !path.starts_with("//") { path } else { "/" }
 }
@@ -127,7 +127,7 @@ fn set_cookie(api: &Api, request: &Request, code: &str) -> Response {
     let seconds = if code.is_empty() { 0 } else { SESSION_MILLIS / 1000 };
     // Lax, so that a link from the forge arrives signed in.
     let cookie = format!("{name}={code}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}");
-    reply::with(reply::redirect(next(request)), header::SET_COOKIE, &cookie)
+    reply::with_header(reply::redirect(next(request)), header::SET_COOKIE, &cookie)
 }
 
 pub(super) async fn sign_out(visit: &Visit) -> Answer {
@@ -137,7 +137,7 @@ pub(super) async fn sign_out(visit: &Visit) -> Answer {
 
 /// The link with which app.js signs in at another node. It ends with this session.
 pub(super) async fn spare_link(visit: &Visit) -> Answer {
-    let Found { key, session, caller } = &visit.signed_in;
+    let SignedIn { key, session, caller } = &visit.signed_in;
     let link = sessions::link(&visit.api, caller, session.expires_at, Some(*key)).await?;
     api::response::json(StatusCode::CREATED, &link)
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use api::health::Report;
-use api::operations::sessions::Found;
+use api::operations::sessions::SignedIn;
 use api::query::Queries;
 use api::request::Request;
 use api::{Answer, Api, Code, Operation, Problem, auth};
@@ -24,13 +24,13 @@ use crate::html::{Page, Viewer};
 use crate::reply;
 
 /// Other nodes that a page knows of.
-const PEERS: usize = 4;
+const MAX_PEERS: usize = 4;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 pub(super) struct Visit {
     pub(super) api: Arc<Api>,
     pub(super) request: Request,
-    pub(super) signed_in: Found,
+    pub(super) signed_in: SignedIn,
     /// This node's clock, in milliseconds.
     pub(super) now: u64,
     pub(super) health: Arc<Report>,
@@ -47,11 +47,11 @@ impl Form {
 
     /// Empty if the field is missing.
     pub(super) fn get(&self, name: &str) -> &str {
-        value_of(&self.0, name)
+        form_value(&self.0, name)
     }
 }
 
-pub(super) fn value_of<'a>(pairs: &'a [(String, String)], name: &str) -> &'a str {
+pub(super) fn form_value<'a>(pairs: &'a [(String, String)], name: &str) -> &'a str {
     pairs.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
 }
 
@@ -71,14 +71,14 @@ pub(super) fn url<'a>(path: &str, query: impl IntoIterator<Item = (&'a str, &'a 
     if query.is_empty() { path.to_owned() } else { format!("{path}?{}", query.join("&")) }
 }
 
-pub(super) fn url_of(request: &Request) -> String {
+pub(super) fn request_url(request: &Request) -> String {
     let path: String =
         request.segments.iter().flat_map(|segment| ["/".to_owned(), encode(segment)]).collect();
     url(&path, request.query.iter().map(|(name, value)| (name.as_str(), value.as_str())))
 }
 
 impl Visit {
-    pub(super) async fn new(api: Arc<Api>, request: Request, signed_in: Found) -> Self {
+    pub(super) async fn new(api: Arc<Api>, request: Request, signed_in: SignedIn) -> Self {
         let health = api.health.recent().await;
         Self { api, request, signed_in, now: api::now().0, health }
     }
@@ -94,10 +94,10 @@ impl Visit {
 
     /// A parameter of the query. Empty if it is missing.
     pub(super) fn query(&self, name: &str) -> &str {
-        value_of(&self.request.query, name).trim()
+        form_value(&self.request.query, name).trim()
     }
 
-    pub(super) fn may(&self, right: Right) -> bool {
+    pub(super) fn has_right(&self, right: Right) -> bool {
         self.signed_in.caller.right >= right
     }
 
@@ -131,11 +131,11 @@ impl Visit {
         let nodes = [false, true].map(|lost| queries.nodes().filter(move |(_, node)| node.lost == lost));
         let addrs = nodes.into_iter().flatten().map(|(_, node)| &node.http_addr);
         let others = addrs.filter(|addr| !is_here(addr) && is_plain(addr));
-        others.take(PEERS).map(|addr| format!("{scheme}://{addr}")).collect()
+        others.take(MAX_PEERS).map(|addr| format!("{scheme}://{addr}")).collect()
     }
 
     fn csrf(&self) -> String {
-        let Found { key, caller, .. } = &self.signed_in;
+        let SignedIn { key, caller, .. } = &self.signed_in;
         hex::encode(&auth::hash(&format!("csrf {} {}", hex::encode(key), caller.bearer.secret()))[..16])
     }
 
@@ -190,7 +190,7 @@ impl Visit {
     pub(super) async fn download(&self) -> Answer {
         self.call(
             Method::GET,
-            &format!("/v1{}", url_of(&self.request)),
+            &format!("/v1{}", request_url(&self.request)),
             self.request.headers.clone(),
             Bytes::new(),
         )

@@ -69,7 +69,7 @@ pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
 };
 
 /// The names in paths.
-pub(crate) const OF_PATHS: &[Parameter] = &[
+pub(crate) const PATH_PARAMETERS: &[Parameter] = &[
     Parameter {
         name: "repo",
         description: "Name of the repository: one to four parts separated by `/`, at most 200 characters. The `/` \

@@ -44,7 +44,7 @@ pub struct AttemptView {
 
 impl AttemptView {
     #[must_use]
-    pub fn of(state: &ClusterState, id: AttemptId, attempt: &Attempt) -> Self {
+    pub fn from_state(state: &ClusterState, id: AttemptId, attempt: &Attempt) -> Self {
         let specs = step_specs(state, id.job);
         let step = |(index, step): (usize, &domain::StepResult)| StepView {
             name: match step.name.is_empty() {
@@ -120,7 +120,7 @@ pub(crate) fn step_specs(state: &ClusterState, job: JobId) -> Vec<domain::StepSp
 
 impl ArtifactView {
     #[must_use]
-    pub fn of(artifact: &Listed, file: Entry) -> Self {
+    pub fn from_entry(artifact: &Listed, file: Entry) -> Self {
         let (sha256, mode) = (hex::encode(file.digest), artifact.entry.map(|_| file.mode));
         Self { name: artifact.name.clone(), path: file.path, size: file.size, sha256, mode }
     }
@@ -155,7 +155,7 @@ pub struct RunArtifactView {
 
 impl RunArtifactView {
     #[must_use]
-    pub fn of(state: &ClusterState, artifact: Listed) -> Self {
+    pub fn from_state(state: &ClusterState, artifact: Listed) -> Self {
         let ((files, size), id) = (artifact.contents.totals(), artifact.id());
         let Listed { attempt, name, entry, .. } = artifact;
         Self {
@@ -198,7 +198,7 @@ pub struct AnnotationView {
 
 impl AnnotationView {
     /// The annotations of the job's last attempt.
-    pub(super) fn of(state: &ClusterState, id: JobId) -> Vec<Self> {
+    pub(super) fn from_state(state: &ClusterState, id: JobId) -> Vec<Self> {
         let last = state.jobs.get(&id).and_then(|job| state.attempts.get(&job.attempt_id(id)));
         let view = |one: &domain::Annotation| Self {
             job: id.to_string(),

@@ -44,7 +44,7 @@ pub struct CacheView {
 
 impl CacheView {
     #[must_use]
-    pub fn of(state: &ClusterState, entry: &CacheEntry) -> Self {
+    pub fn from_state(state: &ClusterState, entry: &CacheEntry) -> Self {
         Self {
             key: entry.key.clone(),
             scope: entry.scope.clone(),
@@ -79,11 +79,11 @@ pub struct CacheCursor {
 /// A text that is not a [`CacheCursor`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected the `next` of the previous page, VERSION:SCOPE:KEY")]
-pub struct NoCacheCursor;
+pub struct InvalidCacheCursor;
 
 impl CacheCursor {
     #[must_use]
-    pub fn of((_, scope, key, version): &CacheId) -> Self {
+    pub fn from_id((_, scope, key, version): &CacheId) -> Self {
         Self { version: *version, scope: scope.to_string(), key: key.to_string() }
     }
 
@@ -100,15 +100,15 @@ impl fmt::Display for CacheCursor {
 }
 
 impl FromStr for CacheCursor {
-    type Err = NoCacheCursor;
+    type Err = InvalidCacheCursor;
 
-    fn from_str(text: &str) -> Result<Self, NoCacheCursor> {
+    fn from_str(text: &str) -> Result<Self, InvalidCacheCursor> {
         let mut parts = text.splitn(3, ':');
         let (Some(version), Some(scope), Some(key)) = (parts.next(), parts.next(), parts.next()) else {
-            return Err(NoCacheCursor);
+            return Err(InvalidCacheCursor);
         };
         let mut bytes = [0; 32];
-        hex::decode_to_slice(version, &mut bytes).map_err(|_| NoCacheCursor)?;
+        hex::decode_to_slice(version, &mut bytes).map_err(|_| InvalidCacheCursor)?;
         Ok(Self { version: bytes, scope: scope.to_owned(), key: key.to_owned() })
     }
 }

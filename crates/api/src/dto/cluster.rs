@@ -73,7 +73,7 @@ pub struct NodeView {
 }
 
 impl NodeView {
-    pub fn of(state: &ClusterState, id: NodeId, node: &Node, condition: Option<&Condition>) -> Self {
+    pub fn from_state(state: &ClusterState, id: NodeId, node: &Node, condition: Option<&Condition>) -> Self {
         let (traits, used) = (state.traits_of(id), state.tally.used(id));
         Self {
             id: id.to_string(),
@@ -168,13 +168,13 @@ pub struct ClusterView {
 
 impl ClusterView {
     #[must_use]
-    pub fn of(state: &ClusterState, index: u64, status: &Status, is_led: bool) -> Self {
-        let leader = status.leadership.leader.as_ref().filter(|_| is_led).map(|(id, _)| NodeId(*id));
+    pub fn from_state(state: &ClusterState, index: u64, status: &Status, has_leader: bool) -> Self {
+        let leader = status.leadership.leader.as_ref().filter(|_| has_leader).map(|(id, _)| NodeId(*id));
         let names = |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect();
         Self {
             id: state.cluster.map(|id| id.to_string()),
             leader: leader.map(|id| id.to_string()),
-            is_me: status.leadership.is_me && is_led,
+            is_me: status.leadership.is_me && has_leader,
             term: status.leadership.term,
             last_log: status.last_log,
             applied: index,
@@ -185,7 +185,7 @@ impl ClusterView {
             lag: status
                 .lag
                 .iter()
-                .filter(|_| is_led)
+                .filter(|_| has_leader)
                 .map(|(id, entries)| Lag { node: id.to_string(), entries: *entries })
                 .collect(),
             release: state.release.to_string(),
@@ -211,12 +211,12 @@ pub enum TokenRight {
 impl TokenRight {
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        self.of_api().map_or("join", Right::as_str)
+        self.api_right().map_or("join", Right::as_str)
     }
 
     /// The right in the API; none for a join token.
     #[must_use]
-    pub fn of_api(self) -> Option<Right> {
+    pub fn api_right(self) -> Option<Right> {
         match self {
             Self::Read => Some(Right::Read),
             Self::Submit => Some(Right::Submit),
@@ -254,6 +254,7 @@ pub struct NewToken {
 
 /// A new token. This answer is the only one that contains its secret.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "TokenMade")]
 pub struct TokenMade {
     /// ID of the token.
     #[schemars(extend("pattern" = ULID))]
@@ -300,7 +301,7 @@ pub struct TokenView {
 
 impl TokenView {
     #[must_use]
-    pub fn of(id: TokenId, token: &Token) -> Self {
+    pub fn from_token(id: TokenId, token: &Token) -> Self {
         Self {
             id: id.to_string(),
             name: token.name.clone(),
@@ -312,7 +313,7 @@ impl TokenView {
     }
 
     #[must_use]
-    pub fn of_join(id: TokenId, token: &JoinToken) -> Self {
+    pub fn from_join_token(id: TokenId, token: &JoinToken) -> Self {
         Self {
             id: id.to_string(),
             name: token.name.clone(),

@@ -75,8 +75,8 @@ pub struct EventView {
 impl EventView {
     /// What can change comes from `change`; `state`, which may be later, only adds names.
     #[must_use]
-    pub fn of(state: &ClusterState, change: &Change) -> Self {
-        let (subject, what) = Self::type_of(change.subject);
+    pub fn from_state(state: &ClusterState, change: &Change) -> Self {
+        let (subject, what) = Self::type_parts(change.subject);
         let mut view = Self {
             id: change.id.to_string(),
             kind: format!("{subject}.{what}"),
@@ -119,7 +119,7 @@ impl EventView {
 
     /// The parts of the type before and after the dot.
     #[must_use]
-    pub fn type_of(subject: Changed) -> (&'static str, &'static str) {
+    pub fn type_parts(subject: Changed) -> (&'static str, &'static str) {
         match subject {
             Changed::Run { how, .. } => (
                 "run",

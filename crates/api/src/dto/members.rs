@@ -55,7 +55,7 @@ pub struct MemberView {
 
 impl MemberView {
     #[must_use]
-    pub fn of(member: &Member) -> Self {
+    pub fn from_member(member: &Member) -> Self {
         Self {
             id: member.id.to_string(),
             name: member.name.clone(),
@@ -97,6 +97,7 @@ pub struct TransferLeader {
 
 /// The member that leads now.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Leads")]
 pub struct Leads {
     /// ID of the leader.
     #[schemars(extend("pattern" = NODE_ID))]

@@ -30,7 +30,7 @@ mod workflows;
 pub use actors::{ActorState, ActorView};
 pub(crate) use attempts::step_specs;
 pub use attempts::{AnnotationView, ArtifactView, AttemptView, RunArtifactView, StepView};
-pub use caches::{CacheCursor, CacheView, CachesRemoved, NoCacheCursor};
+pub use caches::{CacheCursor, CacheView, CachesRemoved, InvalidCacheCursor};
 pub use cluster::{
     ClusterView, Drain, Lag, NewToken, NodeView, Ready, TokenMade, TokenRevoked, TokenRight, TokenView,
 };
@@ -67,7 +67,7 @@ use std::collections::BTreeMap;
 
 use domain::{Outcome, Timestamp};
 
-/// None for a time that has not come yet.
+/// None for the timestamp 0, which means "not yet".
 fn time(at: Timestamp) -> Option<u64> {
     (at.0 != 0).then_some(at.0)
 }

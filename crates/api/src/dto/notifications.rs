@@ -74,7 +74,7 @@ pub struct RuleView {
 
 impl RuleView {
     #[must_use]
-    pub fn of(state: &ClusterState, name: &str, record: &RuleRecord) -> Self {
+    pub fn from_state(state: &ClusterState, name: &str, record: &RuleRecord) -> Self {
         let rule = &record.rule;
         let (server, mail) = match &rule.target {
             Target::Webhook { server, .. } => (Some(server.clone()), Vec::new()),
@@ -103,6 +103,7 @@ impl RuleView {
 
 /// Answer to adding or replacing a notification rule.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RulePut")]
 pub struct RulePut {
     /// Name of the rule.
     pub name: String,
@@ -121,6 +122,7 @@ pub struct RuleRemoved {
 
 /// Answer to testing a notification rule.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RuleTested")]
 pub struct RuleTested {
     /// True if the receiver accepted the message.
     pub sent: bool,

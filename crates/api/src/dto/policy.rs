@@ -70,7 +70,7 @@ macro_rules! with_limits {
         }
 
         impl $name {
-            pub(super) fn of($($field: $kind,)* limits: Limits) -> Self {
+            pub(super) fn new($($field: $kind,)* limits: Limits) -> Self {
                 let Limits { jobs_at_once, starts_per_minute, open_jobs } = limits;
                 Self { $($field,)* jobs_at_once, starts_per_minute, open_jobs }
             }
@@ -110,7 +110,7 @@ macro_rules! with_machine {
         impl $name {
             fn with($($field: $kind,)* limits: Limits, machine: Option<&Machine>) -> Self {
                 let Machine { cpu_millis, memory_mib, image } = machine.cloned().unwrap_or_default();
-                Self::of($($field,)* cpu_millis, memory_mib, image.as_deref().map(str::to_owned), limits)
+                Self::new($($field,)* cpu_millis, memory_mib, image.as_deref().map(str::to_owned), limits)
             }
 
             /// None if the table says nothing about it.
@@ -182,6 +182,7 @@ pub enum PoolStrategy {
 
 /// Answer to replacing the queue's policy.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "PolicyPut")]
 pub struct PolicyPut {
     /// Names that match nothing now, and limits of 0. The policy applies nevertheless.
     pub warnings: Vec<String>,
@@ -189,7 +190,7 @@ pub struct PolicyPut {
 
 impl QueuePolicy {
     #[must_use]
-    pub fn of(policy: &Policy) -> Self {
+    pub fn from_policy(policy: &Policy) -> Self {
         let machines = &policy.machines;
         let repo = |it: &Allowance, machine| RepoPolicy::with(it.weight, it.limits, machine);
         let group = |(name, it): (&Arc<str>, &RepoGroup)| {
@@ -209,7 +210,7 @@ impl QueuePolicy {
         Self {
             aging_seconds: Some(policy.aging_seconds),
             preemptions_per_hour: Some(policy.preemptions_per_hour),
-            cluster: QueueLimits::of(policy.cluster),
+            cluster: QueueLimits::new(policy.cluster),
             defaults: repo(&policy.defaults, Some(&machines.defaults)),
             ad_hoc: repo(&policy.ad_hoc, None),
             repos: policy

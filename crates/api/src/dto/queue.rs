@@ -65,14 +65,18 @@ pub struct TurnView {
 
 impl QueueView {
     #[must_use]
-    pub fn of(state: &ClusterState, now: Timestamp, absences: Absences, most: usize) -> Self {
+    pub fn from_state(state: &ClusterState, now: Timestamp, absences: Absences, limit: usize) -> Self {
         Self {
             queued: state.queue.len(),
             aging_seconds: state.policy().aging_seconds,
             preemptions_per_hour: state.policy().preemptions_per_hour,
             recent_preemptions: state.recent_events(&Meter::Preemptions, now),
-            scopes: state.standings(now).iter().map(|standing| ScopeView::of(state, standing)).collect(),
-            next: TurnView::first(state, now, absences, most),
+            scopes: state
+                .standings(now)
+                .iter()
+                .map(|standing| ScopeView::from_state(state, standing))
+                .collect(),
+            next: TurnView::first(state, now, absences, limit),
         }
     }
 }
@@ -80,12 +84,12 @@ impl QueueView {
 impl TurnView {
     /// Cost: O(`most` × nodes + queued jobs that were tried before).
     #[must_use]
-    pub fn first(state: &ClusterState, now: Timestamp, absences: Absences, most: usize) -> Vec<Self> {
+    pub fn first(state: &ClusterState, now: Timestamp, absences: Absences, limit: usize) -> Vec<Self> {
         let (waits, mut positions) = (Waits::with_absences(state, now, absences), BTreeMap::new());
-        let turns = state.turns().take(most).filter_map(|turn| {
+        let turns = state.turns().take(limit).filter_map(|turn| {
             let share = state.share_of(state.repo_of(turn.job.run));
             Some(Self {
-                job: JobView::of(state, &waits, turn.job, state.jobs.get(&turn.job)?),
+                job: JobView::from_state(state, &waits, turn.job, state.jobs.get(&turn.job)?),
                 share: state.scope_in_words(&share),
                 position: *positions.entry(share).and_modify(|last| *last += 1).or_insert(1),
                 due_at: turn.due.0,
@@ -96,7 +100,7 @@ impl TurnView {
 }
 
 impl ScopeView {
-    pub(super) fn of(state: &ClusterState, standing: &Standing) -> Self {
+    pub(super) fn from_state(state: &ClusterState, standing: &Standing) -> Self {
         let (kind, name) = match &standing.scope {
             Scope::Cluster => ("cluster", None),
             Scope::Group(name) => ("group", Some(name.to_string())),
@@ -109,7 +113,7 @@ impl ScopeView {
             name,
             title: state.scope_in_words(&standing.scope),
             weight: standing.weight,
-            limits: QueueLimits::of(standing.limits),
+            limits: QueueLimits::new(standing.limits),
             active: standing.count.active,
             usage: standing.count.size,
             open: (!matches!(standing.scope, Scope::Label(_))).then_some(standing.count.open),

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use domain::{AttemptId, ClusterState, Condition, Hold, Job, JobId, JobState, Outcome, Waits};
 
 /// Why a job is waiting or, once it has finished, why it did not succeed.
-pub(super) fn of(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) -> Option<String> {
+pub(super) fn explain(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) -> Option<String> {
     match job.state {
         JobState::Waiting(_) => {
             let needs = job.needs.iter().filter_map(|index| state.jobs.get(&JobId { index: *index, ..id }));
@@ -16,8 +16,8 @@ pub(super) fn of(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) 
             Some(format!("waits for {}", open.join(", ")))
         }
         JobState::Queued => waits.why(id, job).map(|why| why.to_string()),
-        JobState::Finished(outcome) => ended(state, id, job, outcome).filter(|why| !why.is_empty()),
-        JobState::Held => state.hold(id).map(|hold| held(state, hold, id, job)),
+        JobState::Finished(outcome) => outcome_reason(state, id, job, outcome).filter(|why| !why.is_empty()),
+        JobState::Held => state.hold(id).map(|hold| hold_reason(state, hold, id, job)),
         JobState::Deciding => Some("its expressions are being evaluated".to_owned()),
         JobState::Open => Some("waits for its members".to_owned()),
         JobState::Placed | JobState::Running => {
@@ -35,7 +35,7 @@ pub(super) fn of(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) 
     }
 }
 
-fn held(state: &ClusterState, hold: Hold, id: JobId, job: &Job) -> String {
+fn hold_reason(state: &ClusterState, hold: Hold, id: JobId, job: &Job) -> String {
     match hold {
         Hold::WaitTimer => {
             let (environment, until) =
@@ -55,22 +55,22 @@ fn held(state: &ClusterState, hold: Hold, id: JobId, job: &Job) -> String {
     }
 }
 
-fn ended(state: &ClusterState, id: JobId, job: &Job, outcome: Outcome) -> Option<String> {
-    let of_itself = || state.reasons.get(&id).map(ToString::to_string);
-    let of_attempt =
+fn outcome_reason(state: &ClusterState, id: JobId, job: &Job, outcome: Outcome) -> Option<String> {
+    let job_reason = || state.reasons.get(&id).map(ToString::to_string);
+    let attempt_reason =
         || Some(state.attempts.get(&AttemptId { job: id, number: job.attempts })?.reason.to_string());
     match outcome {
         Outcome::Succeeded => None,
-        Outcome::Skipped => of_itself().or_else(|| skipped(state, id, job)),
-        Outcome::Cancelled => of_itself().or_else(of_attempt),
+        Outcome::Skipped => job_reason().or_else(|| skip_reason(state, id, job)),
+        Outcome::Cancelled => job_reason().or_else(attempt_reason),
         // The job's own reason may only say who cancelled it, so the attempt's comes first.
-        _ if job.cancel_requested => of_attempt().or_else(of_itself),
-        _ => of_itself().or_else(of_attempt),
+        _ if job.cancel_requested => attempt_reason().or_else(job_reason),
+        _ => job_reason().or_else(attempt_reason),
     }
 }
 
 /// Finds the nearest job before a skipped one that did not succeed: the cause of the skip.
-fn skipped(state: &ClusterState, id: JobId, job: &Job) -> Option<String> {
+fn skip_reason(state: &ClusterState, id: JobId, job: &Job) -> Option<String> {
     if job.condition == Condition::Failure {
         return Some("it runs only after a failure, and no job before it failed".to_owned());
     }

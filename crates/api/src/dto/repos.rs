@@ -211,7 +211,7 @@ pub struct StatusesView {
 
 impl RepoView {
     #[must_use]
-    pub fn of(id: RepoId, repo: &Repo) -> Self {
+    pub fn from_repo(id: RepoId, repo: &Repo) -> Self {
         // A URL that cannot be parsed cannot be redacted, so show nothing of it.
         let clone_url = CloneUrl::parse(&repo.clone_url).map_or_else(|_| String::new(), |url| url.redacted());
         let cloned_with = match repo.access.clone {
@@ -276,7 +276,7 @@ pub struct SecretLimitsView {
 
 impl SecretLimitsView {
     #[must_use]
-    pub fn of(limits: &SecretLimits) -> Self {
+    pub fn from_limits(limits: &SecretLimits) -> Self {
         let events = limits.events.iter().map(|kind| kind.as_str().to_owned()).collect();
         Self { refs: limits.refs.clone(), events, workflows: limits.workflows.clone() }
     }
@@ -309,6 +309,7 @@ impl std::fmt::Display for SecretLimitsView {
 
 /// Answer to storing a secret.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SecretPut")]
 pub struct SecretPut {
     /// Name of the secret.
     #[schemars(extend("pattern" = SECRET_NAME))]
@@ -338,6 +339,7 @@ pub struct SecretNames {
 
 /// Answer to registering or changing a repository.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RepoPut")]
 pub struct RepoPut {
     /// Name of the repository.
     #[schemars(extend("pattern" = REPO_NAME))]
@@ -364,6 +366,7 @@ pub struct RepoRemoved {
 
 /// Answer to a webhook, a dispatch or an event. One webhook can lead to several deliveries.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Accepted")]
 pub struct Accepted {
     /// ID of the (first) delivery; null if no run follows.
     #[schemars(extend("pattern" = ULID))]
@@ -419,7 +422,7 @@ pub struct DeliveryCancelled {
 
 impl DeliveryView {
     #[must_use]
-    pub fn of(state: &ClusterState, id: DeliveryId, delivery: &Delivery) -> Self {
+    pub fn from_state(state: &ClusterState, id: DeliveryId, delivery: &Delivery) -> Self {
         let (reason, runs) = match &delivery.state {
             DeliveryState::Pending { reason, .. } => (reason.to_string(), Vec::new()),
             DeliveryState::Expanding { .. } => Default::default(),

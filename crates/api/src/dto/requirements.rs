@@ -37,7 +37,7 @@ pub struct RequirementsView {
 }
 
 impl RequirementsView {
-    pub(super) fn of(job: &Job) -> Self {
+    pub(super) fn from_job(job: &Job) -> Self {
         let more = job.requirements();
         Self {
             cpu_millis: job.resources.cpu_millis,

@@ -126,6 +126,7 @@ fn one_hour() -> u32 {
 
 /// Answer to submitting or rerunning.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RunMade")]
 pub struct RunMade {
     /// ID of the new run.
     #[schemars(extend("pattern" = ULID))]
@@ -138,6 +139,7 @@ pub struct RunMade {
 
 /// Answer to cancelling a run.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Cancelling")]
 pub struct Cancelling {
     /// ID of the run.
     #[schemars(extend("pattern" = ULID))]
@@ -146,6 +148,7 @@ pub struct Cancelling {
 
 /// Answer to pausing a run.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Pausing")]
 pub struct Pausing {
     /// ID of the run.
     #[schemars(extend("pattern" = ULID))]
@@ -154,6 +157,7 @@ pub struct Pausing {
 
 /// Answer to resuming a run.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Resuming")]
 pub struct Resuming {
     /// ID of the run.
     #[schemars(extend("pattern" = ULID))]
@@ -162,6 +166,7 @@ pub struct Resuming {
 
 /// Answer to approving a run.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Approving")]
 pub struct Approving {
     /// ID of the run.
     #[schemars(extend("pattern" = ULID))]
@@ -170,6 +175,7 @@ pub struct Approving {
 
 /// Answer to approving or rejecting a job.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Reviewed")]
 pub struct Reviewed {
     /// ID of the job.
     #[schemars(extend("pattern" = JOB_ID))]
@@ -272,7 +278,7 @@ pub struct ActionView {
 }
 
 impl ActionView {
-    fn of(action: &PinnedAction) -> Self {
+    fn from_action(action: &PinnedAction) -> Self {
         Self { uses: action.uses.to_string(), commit: action.commit.to_string() }
     }
 }
@@ -315,7 +321,13 @@ impl RunView {
                 .flat_map(|all| all.iter())
                 .map(ToString::to_string)
                 .collect(),
-            actions: state.actions.get(&id).iter().flat_map(|all| all.iter()).map(ActionView::of).collect(),
+            actions: state
+                .actions
+                .get(&id)
+                .iter()
+                .flat_map(|all| all.iter())
+                .map(ActionView::from_action)
+                .collect(),
             jobs: Vec::new(),
             annotations: Vec::new(),
         }
@@ -325,7 +337,7 @@ impl RunView {
     #[must_use]
     pub fn full(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let ids = (0..run.jobs).map(|index| JobId { run: id, index });
-        let annotations = ids.flat_map(|id| AnnotationView::of(state, id)).collect();
+        let annotations = ids.flat_map(|id| AnnotationView::from_state(state, id)).collect();
         Self { annotations, ..Self::with_jobs(state, id, run) }
     }
 
@@ -334,7 +346,8 @@ impl RunView {
     pub fn with_jobs(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let (ids, waits) =
             ((0..run.jobs).map(|index| JobId { run: id, index }), Waits::new(state, crate::now()));
-        let jobs = ids.filter_map(|id| Some(JobView::of(state, &waits, id, state.jobs.get(&id)?))).collect();
+        let jobs =
+            ids.filter_map(|id| Some(JobView::from_state(state, &waits, id, state.jobs.get(&id)?))).collect();
         Self { jobs, ..Self::brief(state, id, run) }
     }
 }
@@ -416,7 +429,7 @@ pub struct JobView {
 
 impl JobView {
     #[must_use]
-    pub fn of(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) -> Self {
+    pub fn from_state(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) -> Self {
         let key = |index| state.jobs.get(&JobId { index, ..id }).map(|other| other.key.to_string());
         let mut devices = BTreeMap::<_, Vec<_>>::new();
         for (kind, device) in state.devices.get(&id).iter().flat_map(|all| all.iter()) {
@@ -436,7 +449,7 @@ impl JobView {
             needs: job.needs.iter().copied().filter_map(key).collect(),
             reused_from: state.reused.get(&id).map(ToString::to_string),
             state: job.state.as_str().to_owned(),
-            reason: reasons::of(state, waits, id, job),
+            reason: reasons::explain(state, waits, id, job),
             outcome: job.outcome().map(outcome),
             attempts: job.attempts,
             node: (job.attempts > 0).then(|| job.node.to_string()),
@@ -450,7 +463,7 @@ impl JobView {
             retry_at: state.backoffs.get(&id).filter(|_| job.attempts > 0).and_then(|at| time(*at)),
             priority: job.priority,
             labels: job.labels.iter().map(str::to_owned).collect(),
-            requirements: RequirementsView::of(job),
+            requirements: RequirementsView::from_job(job),
             devices,
             queued_at: time(job.queued_at),
             placed_at: time(job.placed_at),

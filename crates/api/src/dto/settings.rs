@@ -27,6 +27,7 @@ pub struct VariableView {
 
 /// Answer to storing a variable.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "VariablePut")]
 pub struct VariablePut {
     /// Name of the variable.
     #[schemars(extend("pattern" = SECRET_NAME))]
@@ -85,7 +86,7 @@ pub struct EnvironmentView {
 
 impl EnvironmentView {
     #[must_use]
-    pub fn of(environment: &Environment) -> Self {
+    pub fn from_environment(environment: &Environment) -> Self {
         Self {
             name: environment.name.to_string(),
             approval: environment.approval,
@@ -108,6 +109,7 @@ impl EnvironmentView {
 
 /// Answer to registering or changing an environment.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "EnvironmentPut")]
 pub struct EnvironmentPut {
     /// Name of the environment.
     pub name: String,

@@ -82,19 +82,21 @@ pub struct RejectionView {
 impl WhyView {
     /// None if the job does not exist. Cost: O(nodes + jobs that are due earlier).
     #[must_use]
-    pub fn of(state: &ClusterState, waits: &Waits<'_>, id: JobId) -> Option<Self> {
+    pub fn from_state(state: &ClusterState, waits: &Waits<'_>, id: JobId) -> Option<Self> {
         let job = state.jobs.get(&id)?;
-        let (view, explanation) = (JobView::of(state, waits, id, job), waits.explain(id));
-        let said = view.reason.clone().unwrap_or_default();
+        let (view, explanation) = (JobView::from_state(state, waits, id, job), waits.explain(id));
+        let job_reason = view.reason.clone().unwrap_or_default();
         let (code, reason) = match job.state {
-            JobState::Queued => queued(explanation.as_ref().and_then(|it| it.reason.as_ref())),
-            JobState::Waiting(_) => ("needs", said),
-            JobState::Deciding => ("deciding", said),
-            JobState::Open => ("members", said),
-            JobState::Held => state.hold(id).map_or_else(|| queued(None), |hold| (code_of(hold), said)),
-            JobState::Placed | JobState::Running => on_node(state, id, job, said),
-            JobState::Finished(_) if said.is_empty() => ("finished", "it has finished".to_owned()),
-            JobState::Finished(_) => ("finished", said),
+            JobState::Queued => queued_reason(explanation.as_ref().and_then(|it| it.reason.as_ref())),
+            JobState::Waiting(_) => ("needs", job_reason),
+            JobState::Deciding => ("deciding", job_reason),
+            JobState::Open => ("members", job_reason),
+            JobState::Held => {
+                state.hold(id).map_or_else(|| queued_reason(None), |hold| (hold_code(hold), job_reason))
+            }
+            JobState::Placed | JobState::Running => running_reason(state, id, job, job_reason),
+            JobState::Finished(_) if job_reason.is_empty() => ("finished", "it has finished".to_owned()),
+            JobState::Finished(_) => ("finished", job_reason),
         };
         let waits_again = matches!(job.state, JobState::Queued | JobState::Held);
         let last = state.attempts.get(&job.attempt_id(id)).filter(|_| waits_again);
@@ -103,19 +105,19 @@ impl WhyView {
             code: code.to_owned(),
             reason,
             last_attempt: last.map(|attempt| attempt.reason.to_string()),
-            queue: explanation.map(|it| ExplanationView::of(state, it, job.priority)),
+            queue: explanation.map(|it| ExplanationView::from_state(state, it, job.priority)),
         })
     }
 }
 
-fn queued(reason: Option<&Reason>) -> (&'static str, String) {
+fn queued_reason(reason: Option<&Reason>) -> (&'static str, String) {
     match reason {
         Some(reason) => (reason.code(), reason.to_string()),
         None => ("ready", "a node has room for it, and no limit is reached".to_owned()),
     }
 }
 
-fn code_of(hold: Hold) -> &'static str {
+fn hold_code(hold: Hold) -> &'static str {
     match hold {
         Hold::Paused => "paused",
         Hold::Approval => "approval",
@@ -128,16 +130,16 @@ fn code_of(hold: Hold) -> &'static str {
 }
 
 /// `said` is the job's `reason`.
-fn on_node(state: &ClusterState, id: JobId, job: &Job, said: String) -> (&'static str, String) {
+fn running_reason(state: &ClusterState, id: JobId, job: &Job, job_reason: String) -> (&'static str, String) {
     let node = state.nodes.get(&job.node).map_or("its node", |node| node.name.as_str());
     if state.copying.contains(&id) {
         ("copying", format!("it has ended on {node}, and waits for the copies of its output"))
     } else if job.cancel_requested {
         ("cancelling", format!("it was cancelled, and waits for {node} to stop it"))
     } else if state.preempted.contains(&id) {
-        ("preempting", said)
-    } else if !said.is_empty() {
-        ("paused", said)
+        ("preempting", job_reason)
+    } else if !job_reason.is_empty() {
+        ("paused", job_reason)
     } else if job.state == JobState::Placed {
         ("starting", format!("it waits for {node} to prepare its image and start it"))
     } else {
@@ -147,37 +149,42 @@ fn on_node(state: &ClusterState, id: JobId, job: &Job, said: String) -> (&'stati
 
 impl PlanView {
     #[must_use]
-    pub fn of(state: &ClusterState, explanation: Explanation, priority: i8, refusal: Option<String>) -> Self {
-        let (code, reason) = queued(explanation.reason.as_ref());
+    pub fn from_state(
+        state: &ClusterState,
+        explanation: Explanation,
+        priority: i8,
+        refusal: Option<String>,
+    ) -> Self {
+        let (code, reason) = queued_reason(explanation.reason.as_ref());
         Self {
             refusal,
             code: code.to_owned(),
             reason,
-            queue: ExplanationView::of(state, explanation, priority),
+            queue: ExplanationView::from_state(state, explanation, priority),
         }
     }
 }
 
 impl ExplanationView {
-    fn of(state: &ClusterState, explanation: Explanation, priority: i8) -> Self {
+    fn from_state(state: &ClusterState, explanation: Explanation, priority: i8) -> Self {
         let rejected = explanation.rejected.into_iter().map(|(code, reason, ids)| RejectionView {
             code: code.to_owned(),
             reason,
-            nodes: NodeSample::of(state, &ids),
+            nodes: NodeSample::from_state(state, &ids),
         });
         Self {
-            share: ScopeView::of(state, &explanation.share),
+            share: ScopeView::from_state(state, &explanation.share),
             position: explanation.position,
             due_at: explanation.due.0,
             wait_bound_seconds: state.policy().wait_bound_millis(priority) / 1000,
-            fitting: NodeSample::of(state, &explanation.fitting),
+            fitting: NodeSample::from_state(state, &explanation.fitting),
             rejected: rejected.collect(),
         }
     }
 }
 
 impl NodeSample {
-    fn of(state: &ClusterState, ids: &[NodeId]) -> Self {
+    fn from_state(state: &ClusterState, ids: &[NodeId]) -> Self {
         let mut names: Vec<_> =
             ids.iter().filter_map(|id| Some(state.nodes.get(id)?.name.as_str())).collect();
         names.sort_unstable();

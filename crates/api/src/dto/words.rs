@@ -12,12 +12,12 @@ fn mebibytes(mib: u32) -> String {
     size::format(u64::from(mib) << 20)
 }
 
-fn joined(parts: impl IntoIterator<Item = String>) -> String {
+fn join_with_commas(parts: impl IntoIterator<Item = String>) -> String {
     Vec::from_iter(parts).join(", ")
 }
 
 /// "3 of 10", or "3" without a limit.
-fn of_limit(used: Option<u32>, limit: Option<u32>) -> String {
+fn format_usage(used: Option<u32>, limit: Option<u32>) -> String {
     match (used, limit) {
         (Some(used), Some(limit)) => format!("{used} of {limit}"),
         (Some(used), None) => used.to_string(),
@@ -42,12 +42,12 @@ impl QueueView {
         self.scopes.iter().map(move |scope| {
             vec![
                 scope.title.clone(),
-                of_limit(scope.weight, None),
+                format_usage(scope.weight, None),
                 percent(claim(scope), claimed),
                 percent(usage(scope), used),
-                of_limit(Some(scope.active), scope.limits.jobs_at_once),
-                of_limit(scope.recent_starts, scope.limits.starts_per_minute),
-                of_limit(scope.open, scope.limits.open_jobs),
+                format_usage(Some(scope.active), scope.limits.jobs_at_once),
+                format_usage(scope.recent_starts, scope.limits.starts_per_minute),
+                format_usage(scope.open, scope.limits.open_jobs),
             ]
         })
     }
@@ -105,26 +105,30 @@ impl fmt::Display for NodeSample {
 impl JobView {
     /// What the job asks of its node, as names and values. Leaves out what it does not use.
     pub fn placement_facts(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let asked = &self.requirements;
-        let idle = if asked.idle_cpus { " and idle ones" } else { "" };
-        let cpus = format!("{} CPU{idle}", f64::from(asked.cpu_millis) / 1000.0);
-        let memory = if asked.fair_memory { "memory or more (a fair part of its node's)" } else { "memory" };
-        let sizes = [(asked.memory_mib, memory), (asked.disk_mib, "disk")].into_iter();
-        let sizes = sizes.filter(|(mib, _)| *mib > 0).map(|(mib, of)| format!("{} {of}", mebibytes(mib)));
-        let devices = asked.devices.iter().map(|(kind, count)| format!("{count} {kind}"));
+        let requirements = &self.requirements;
+        let idle = if requirements.idle_cpus { " and idle ones" } else { "" };
+        let cpus = format!("{} CPU{idle}", f64::from(requirements.cpu_millis) / 1000.0);
+        let memory =
+            if requirements.fair_memory { "memory or more (a fair part of its node's)" } else { "memory" };
+        let sizes = [(requirements.memory_mib, memory), (requirements.disk_mib, "disk")].into_iter();
+        let sizes =
+            sizes.filter(|(mib, _)| *mib > 0).map(|(mib, resource)| format!("{} {resource}", mebibytes(mib)));
+        let devices = requirements.devices.iter().map(|(kind, count)| format!("{count} {kind}"));
         let facts = [
             (
                 "priority",
-                format!("{}{}", self.priority, if asked.preemptible { ", preemptible" } else { "" }),
+                format!("{}{}", self.priority, if requirements.preemptible { ", preemptible" } else { "" }),
             ),
-            ("resources", joined(std::iter::once(cpus).chain(sizes).chain(devices))),
+            ("resources", join_with_commas(std::iter::once(cpus).chain(sizes).chain(devices))),
             ("labels", self.labels.join(", ")),
-            ("requires", asked.require.clone().unwrap_or_default()),
-            ("prefers", asked.prefer.join("; ")),
-            ("tolerates", asked.tolerate.join(", ")),
+            ("requires", requirements.require.clone().unwrap_or_default()),
+            ("prefers", requirements.prefer.join("; ")),
+            ("tolerates", requirements.tolerate.join(", ")),
             (
                 "devices",
-                joined(self.devices.iter().map(|(kind, ids)| format!("{kind} [{}]", ids.join(", ")))),
+                join_with_commas(
+                    self.devices.iter().map(|(kind, ids)| format!("{kind} [{}]", ids.join(", "))),
+                ),
             ),
         ];
         facts.into_iter().filter(|(_, value)| !value.is_empty())

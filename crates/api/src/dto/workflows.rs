@@ -27,15 +27,15 @@ pub struct WorkflowView {
 impl WorkflowView {
     /// `schedules` are those of the whole repository.
     #[must_use]
-    pub fn of(workflow: &WorkflowSummary, schedules: &[Schedule], now: Timestamp) -> Self {
+    pub fn from_summary(workflow: &WorkflowSummary, schedules: &[Schedule], now: Timestamp) -> Self {
         let own = schedules.iter().filter(|schedule| schedule.path == workflow.path);
         Self {
             path: workflow.path.clone(),
             name: workflow.name.clone(),
             events: workflow.events.clone(),
-            schedules: own.map(|schedule| ScheduleView::of(schedule, now)).collect(),
+            schedules: own.map(|schedule| ScheduleView::from_schedule(schedule, now)).collect(),
             dispatch: workflow.has_dispatch(),
-            inputs: workflow.inputs.iter().map(InputView::of).collect(),
+            inputs: workflow.inputs.iter().map(InputView::from_input).collect(),
             inputs_omitted: workflow.inputs_omitted,
         }
     }
@@ -53,7 +53,7 @@ pub struct ScheduleView {
 }
 
 impl ScheduleView {
-    fn of(schedule: &Schedule, now: Timestamp) -> Self {
+    fn from_schedule(schedule: &Schedule, now: Timestamp) -> Self {
         Self {
             cron: schedule.cron.clone(),
             zone: if schedule.zone.is_empty() { "UTC" } else { &schedule.zone }.to_owned(),
@@ -80,7 +80,7 @@ pub struct InputView {
 }
 
 impl InputView {
-    fn of(input: &DispatchInput) -> Self {
+    fn from_input(input: &DispatchInput) -> Self {
         let DispatchInput { name, description, kind, required, default, options } = input.clone();
         Self { name, description, kind, required, default, options }
     }

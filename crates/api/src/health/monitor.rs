@@ -18,13 +18,13 @@ use super::metrics;
 use super::verdict::{Facts, MemberFacts, Verdict};
 
 /// The pause between two rounds. It grows with the cluster, so that a node asks about ten others per second at most.
-const PAUSE: Duration = Duration::from_secs(2);
-const PAUSE_PER_MEMBER: Duration = Duration::from_millis(100);
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
+const CHECKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node is behind if it lacks an entry that another one has had for this long.
-const BEHIND_AFTER: Duration = Duration::from_secs(10);
-/// The pause between two tries to hand over leadership. The next leader may lack a key, too.
-const HAND_OVER_EVERY: Duration = Duration::from_secs(30);
+const MAX_LAG: Duration = Duration::from_secs(10);
+/// Delay between attempts to hand over leadership. The next leader may lack a key, too.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The parts of this node that a checkup looks at.
 #[derive(Clone)]
@@ -71,7 +71,7 @@ fn timestamp(time: SystemTime) -> Timestamp {
 pub struct Report {
     pub facts: Facts,
     pub verdict: Verdict,
-    began: Instant,
+    started_at: Instant,
 }
 
 /// What a round needs to know of earlier ones.
@@ -83,12 +83,12 @@ struct History {
 }
 
 impl History {
-    /// Returns the highest index that some node had applied [`BEHIND_AFTER`] ago.
+    /// Returns the highest index that some node had applied [`MAX_LAG`] ago.
     fn overdue(&mut self, now: Instant, highest: LogIndex) -> LogIndex {
-        if self.applied.back().is_none_or(|(at, _)| now >= *at + PAUSE / 2) {
+        if self.applied.back().is_none_or(|(at, _)| now >= *at + ROUND_INTERVAL / 2) {
             self.applied.push_back((now, highest));
         }
-        let is_old = |(at, _): &&(Instant, LogIndex)| now >= *at + BEHIND_AFTER;
+        let is_old = |(at, _): &&(Instant, LogIndex)| now >= *at + MAX_LAG;
         while self.applied.get(1).filter(is_old).is_some() {
             self.applied.pop_front();
         }
@@ -96,7 +96,7 @@ impl History {
     }
 }
 
-/// What is known about a node beside the state.
+/// What is known about a node's health. It is not part of the replicated state.
 #[derive(Debug, Default)]
 pub struct Condition {
     pub is_unreachable: bool,
@@ -113,29 +113,29 @@ pub struct Monitor {
     history: Arc<Mutex<History>>,
     last: watch::Sender<Option<Arc<Report>>>,
     /// When this node last knew a leader, or else when it started.
-    led_at: watch::Sender<Instant>,
+    leader_seen_at: watch::Sender<Instant>,
 }
 
 impl Monitor {
     pub fn new(own: Examined, gateway: Gateway, storage: ClusterStorage) -> Self {
-        let (last, led_at) = (watch::Sender::new(None), watch::Sender::new(Instant::now()));
-        Self { own, gateway, storage, history: Arc::default(), last, led_at }
+        let (last, leader_seen_at) = (watch::Sender::new(None), watch::Sender::new(Instant::now()));
+        Self { own, gateway, storage, history: Arc::default(), last, leader_seen_at }
     }
 
     /// Whether this node has been without a leader for so long.
     pub fn is_leaderless_for(&self, time: Duration) -> bool {
-        self.led_at.borrow().elapsed() >= time && !self.has_leader()
+        self.leader_seen_at.borrow().elapsed() >= time && !self.has_leader()
     }
 
     /// Resolves once [`Self::is_leaderless_for`] is true.
     pub async fn until_leaderless_for(&self, time: Duration) {
         while !self.is_leaderless_for(time) {
-            let left = time.saturating_sub(self.led_at.borrow().elapsed());
-            tokio::time::sleep(left.max(PAUSE)).await;
+            let left = time.saturating_sub(self.leader_seen_at.borrow().elapsed());
+            tokio::time::sleep(left.max(ROUND_INTERVAL)).await;
         }
     }
 
-    /// What keeps this node from working now.
+    /// The problems that currently prevent this node from taking work.
     pub fn obstacles(&self) -> Vec<Obstacle> {
         self.own.fitness.obstacles()
     }
@@ -144,12 +144,12 @@ impl Monitor {
     pub async fn fresh(&self) -> Arc<Report> {
         let asked = Instant::now();
         let mut history = self.history.lock().await;
-        if let Some(last) = self.last().filter(|last| last.began >= asked) {
+        if let Some(last) = self.last().filter(|last| last.started_at >= asked) {
             return last;
         }
-        let began = Instant::now();
+        let started_at = Instant::now();
         let facts = self.gather(&mut history).await;
-        let report = Arc::new(Report { verdict: Verdict::from_facts(&facts), facts, began });
+        let report = Arc::new(Report { verdict: Verdict::from_facts(&facts), facts, started_at });
         metrics::record(&report.verdict, self.obstacles().is_empty());
         self.last.send_replace(Some(Arc::clone(&report)));
         report
@@ -190,19 +190,20 @@ impl Monitor {
             let report = self.fresh().await;
             log.update(&report.verdict);
             if report.facts.has_leader {
-                self.led_at.send_replace(Instant::now());
+                self.leader_seen_at.send_replace(Instant::now());
             }
             // A leader without the key could send no commit statuses and no notifications.
             let lacks_key =
                 self.obstacles().iter().any(|obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
             if lacks_key
                 && self.own.store.leads()
-                && handed_over.is_none_or(|at| at.elapsed() >= HAND_OVER_EVERY)
+                && handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL)
             {
                 handed_over = Some(Instant::now());
                 self.own.store.hand_over().await;
             }
-            tokio::time::sleep(PAUSE.max(PAUSE_PER_MEMBER * report.facts.members.len() as u32)).await;
+            tokio::time::sleep(ROUND_INTERVAL.max(INTERVAL_PER_MEMBER * report.facts.members.len() as u32))
+                .await;
         }
     }
 
@@ -244,7 +245,7 @@ impl Monitor {
         let release = self.own.store.state().nodes.get(&id).map(|node| Release::of(&node.version));
         let is_older = id != self.own.node && release < Some(Release::THIRD);
         let request = if is_older { Request::Ping } else { Request::Checkup };
-        let (answers, checkup) = match timeout(ANSWER_WITHIN, self.gateway.call(id, request)).await {
+        let (answers, checkup) = match timeout(CHECKUP_TIMEOUT, self.gateway.call(id, request)).await {
             Ok(Ok(Answer::Checkup(checkup))) => (true, Some(*checkup)),
             // It is busy or has just started.
             Ok(Ok(_) | Err(CallError::InFlight(_) | CallError::Rejected { .. })) => (true, None),

@@ -14,8 +14,8 @@ use crate::config::is_only_compared;
 
 const EXPIRES_SOON_MILLIS: u64 = 14 * 24 * 3600 * 1000;
 
-fn names(facts: &Facts, which: impl Fn(&MemberFacts) -> bool) -> Vec<&str> {
-    facts.members.iter().filter(|member| which(member)).map(|member| member.name.as_str()).collect()
+fn names(facts: &Facts, predicate: impl Fn(&MemberFacts) -> bool) -> Vec<&str> {
+    facts.members.iter().filter(|member| predicate(member)).map(|member| member.name.as_str()).collect()
 }
 
 fn checkups(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, &Checkup)> {
@@ -23,7 +23,7 @@ fn checkups(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, &Checkup)> {
 }
 
 /// One finding about all of these nodes, if there are any.
-fn about(nodes: &[&str], finding: impl FnOnce(String) -> Finding) -> Option<Finding> {
+fn finding_for(nodes: &[&str], finding: impl FnOnce(String) -> Finding) -> Option<Finding> {
     (!nodes.is_empty()).then(|| finding(listed(nodes)).on(nodes))
 }
 
@@ -57,13 +57,13 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
         let advice = format!("{} says: {}", member.name, member.refusal.as_ref()?);
         Some(Finding::new(Warning, problem, advice).on(&[&member.name]))
     });
-    let silent = about(&names(facts, |member| !member.answers && member.refusal.is_none()), |nodes| {
+    let silent = finding_for(&names(facts, |member| !member.answers && member.refusal.is_none()), |nodes| {
         let advice = "start the node, or check its log, its Docker engine and the links to its cluster port; if it \
                       is gone for good, use `troupe cluster remove`";
         Finding::new(Warning, format!("no answer from {nodes}"), advice)
     });
     let is_lost = |member: &MemberFacts| facts.state.nodes.get(&member.id).is_some_and(|node| node.lost);
-    let lost = about(&names(facts, |member| member.answers && is_lost(member)), |nodes| {
+    let lost = finding_for(&names(facts, |member| member.answers && is_lost(member)), |nodes| {
         Finding::new(
             Warning,
             format!("no lease, and so no jobs, on {nodes}"),
@@ -85,21 +85,21 @@ pub(super) fn quarantine(facts: &Facts) -> Vec<Finding> {
 }
 
 pub(super) fn lag(facts: &Facts) -> Vec<Finding> {
-    let behind = about(&names(facts, |member| facts.is_behind(member)), |nodes| {
+    let behind = finding_for(&names(facts, |member| facts.is_behind(member)), |nodes| {
         let advice = "wait if the node has just started; otherwise check its disk, its links and its log";
         Finding::new(Warning, format!("the log is behind on {nodes}"), advice)
     });
     behind.into_iter().collect()
 }
 
-fn obstacles(facts: &Facts, which: fn(&Obstacle) -> bool) -> Vec<Finding> {
+fn obstacles(facts: &Facts, predicate: fn(&Obstacle) -> bool) -> Vec<Finding> {
     let all =
         checkups(facts).flat_map(|(member, checkup)| checkup.obstacles.iter().map(move |one| (member, one)));
     let finding = |(member, obstacle): (&MemberFacts, &Obstacle)| {
         let problem = format!("{} takes no work: {obstacle}", member.name);
         Finding::new(Critical, problem, obstacle.advice()).on(&[&member.name])
     };
-    all.filter(|(_, obstacle)| which(obstacle)).map(finding).collect()
+    all.filter(|(_, obstacle)| predicate(obstacle)).map(finding).collect()
 }
 
 pub(super) fn disk(facts: &Facts) -> Vec<Finding> {
@@ -121,7 +121,7 @@ pub(super) fn keys(facts: &Facts) -> Vec<Finding> {
             && !keys.is_empty()
             && !actors::keys::is_first_key_common(state, member.id, keys)
     };
-    let odd = about(&names(facts, may_not_seal), |nodes| {
+    let odd = finding_for(&names(facts, may_not_seal), |nodes| {
         let problem = format!("most nodes lack the first key in the secrets.key_file of {nodes}");
         Finding::new(Warning, problem, "give all nodes the same key file")
     });
@@ -161,7 +161,7 @@ pub(super) fn certificates(facts: &Facts) -> Vec<Finding> {
         let end_of = |member: &MemberFacts| end(member.checkup.as_ref()?).filter(|at| *at < soon);
         let first = facts.members.iter().filter_map(end_of).min()?;
         let (severity, verb) = if first <= facts.now { (Critical, "expired") } else { (Warning, "expires") };
-        about(&names(facts, |member| end_of(member).is_some()), |nodes| {
+        finding_for(&names(facts, |member| end_of(member).is_some()), |nodes| {
             Finding::new(
                 severity,
                 format!("{what} on {nodes} {verb} {}", relative(first.0, facts.now.0)),
@@ -199,7 +199,7 @@ pub(super) fn state(facts: &Facts) -> Vec<Finding> {
             all.entry((*index, version)).or_default().entry(*hash).or_default().push(&member.name);
         }
     }
-    // The index with the most nodes shows best which of them is the odd one.
+    // Use the index that most nodes share, so that the outlier is easiest to identify.
     let differing = all.into_iter().filter(|(_, by_hash)| by_hash.len() > 1);
     let Some(((index, _), by_hash)) =
         differing.max_by_key(|(_, it)| it.values().map(Vec::len).sum::<usize>())
@@ -218,7 +218,7 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
     let is_older = |member: &MemberFacts| {
         facts.state.nodes.get(&member.id).is_some_and(|node| Release::of(&node.version) < Release::THIRD)
     };
-    let older = about(&names(facts, is_older), |nodes| {
+    let older = finding_for(&names(facts, is_older), |nodes| {
         let problem = format!(
             "an earlier release runs on {nodes}, so settings are not compared, and upgraded nodes delete no old runs"
         );

@@ -10,8 +10,8 @@ use raft_store::{Space, Store};
 use secrets::Vault;
 use tokio::sync::watch;
 
-/// The executor sets the rules much less often. This is how soon its result shows.
-const FIREWALL_EVERY: Duration = Duration::from_secs(1);
+/// How often to ask the executor for the firewall's status. It sets the rules much less often.
+const FIREWALL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the node's fitness, and the task that keeps its firewall rules in place.
 pub fn watch(
@@ -37,7 +37,7 @@ pub fn watch(
                 // An engine that does not answer says nothing about the firewall.
                 Err(error) => tracing::debug!(%error, "cannot set the firewall rules now"),
             }
-            tokio::time::sleep(FIREWALL_EVERY).await;
+            tokio::time::sleep(FIREWALL_INTERVAL).await;
         }
     };
     (fitness, guard)

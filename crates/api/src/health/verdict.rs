@@ -6,8 +6,8 @@ use actors::checkup::Checkup;
 use actors::fitness::Obstacle;
 use domain::{ClusterState, LogIndex, NodeId, Timestamp};
 
-/// Names beyond this number are only counted.
-const NAMED: usize = 5;
+/// Further names are counted, but not listed.
+const MAX_LISTED_NAMES: usize = 5;
 
 /// What one node knows about the cluster at one moment.
 #[derive(Debug, Clone, Default)]
@@ -28,7 +28,7 @@ pub struct MemberFacts {
     pub id: NodeId,
     pub name: String,
     pub votes: bool,
-    /// It answers this node and the leader.
+    /// True if both this node and the leader can reach it.
     pub answers: bool,
     /// Why it refuses the Raft links of this node.
     pub refusal: Option<String>,
@@ -64,7 +64,7 @@ impl Facts {
 pub enum Severity {
     Critical,
     Warning,
-    /// The cluster is well all the same.
+    /// Does not make the cluster unhealthy.
     Notice,
 }
 
@@ -140,7 +140,9 @@ pub(super) fn listed(names: &[&str]) -> String {
     match names {
         [] => String::new(),
         [one] => (*one).to_owned(),
-        _ if names.len() > NAMED => format!("{} and {} more", names[..NAMED].join(", "), names.len() - NAMED),
+        _ if names.len() > MAX_LISTED_NAMES => {
+            format!("{} and {} more", names[..MAX_LISTED_NAMES].join(", "), names.len() - MAX_LISTED_NAMES)
+        }
         [first @ .., last] => format!("{} and {last}", first.join(", ")),
     }
 }

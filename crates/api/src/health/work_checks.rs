@@ -11,12 +11,12 @@ use super::verdict::{Facts, Finding, listed};
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
 /// New blobs, and those of a lost node, need some time to get their copies.
-const COPIES_LATE: u64 = 10 * MINUTE;
-const DELIVERY_STUCK: u64 = 5 * MINUTE;
-const STATUS_STUCK: u64 = 15 * MINUTE;
+const MAX_COPY_DELAY: u64 = 10 * MINUTE;
+const MAX_DELIVERY_AGE: u64 = 5 * MINUTE;
+const MAX_STATUS_AGE: u64 = 15 * MINUTE;
 /// A repository without further pushes must not keep the cluster unwell for ever.
-const REFUSAL_COUNTS: u64 = DAY;
-const BACKUP_OLD: u64 = 7 * DAY;
+const MAX_REFUSAL_AGE: u64 = DAY;
+const MAX_BACKUP_AGE: u64 = 7 * DAY;
 
 fn age(facts: &Facts, at: Timestamp) -> u64 {
     facts.now.millis_since(at)
@@ -36,7 +36,7 @@ pub(super) fn copies(facts: &Facts) -> Vec<Finding> {
     });
     let missing = facts.copies_missing_since.map(|since| {
         let problem = format!("too few copies of {}", blobs(facts.blobs.under_replicated));
-        if age(facts, since) < COPIES_LATE {
+        if age(facts, since) < MAX_COPY_DELAY {
             Finding::new(Notice, problem, "wait until they are copied")
         } else {
             Finding::new(Warning, problem, "look for full disks, and for errors in the logs of the nodes")
@@ -49,7 +49,7 @@ pub(super) fn deliveries(facts: &Facts) -> Vec<Finding> {
     let state = &facts.state;
     let pending =
         state.pending_deliveries.iter().filter_map(|(id, ())| Some((id, state.deliveries.get(id)?)));
-    let stuck: Vec<_> = pending.filter(|(_, it)| age(facts, it.accepted_at) > DELIVERY_STUCK).collect();
+    let stuck: Vec<_> = pending.filter(|(_, it)| age(facts, it.accepted_at) > MAX_DELIVERY_AGE).collect();
     let Some((id, oldest)) = stuck.iter().min_by_key(|(_, delivery)| delivery.accepted_at) else {
         return Vec::new();
     };
@@ -69,23 +69,25 @@ pub(super) fn deliveries(facts: &Facts) -> Vec<Finding> {
 pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
     let state = &facts.state;
     let refused: Vec<_> =
-        state.refused_statuses.iter().filter(|(_, it)| age(facts, it.at) < REFUSAL_COUNTS).collect();
+        state.refused_statuses.iter().filter(|(_, it)| age(facts, it.at) < MAX_REFUSAL_AGE).collect();
     let refusal = refused.iter().max_by_key(|(_, refused)| refused.at).map(|(_, last)| {
         let repos = repositories(facts, refused.iter().map(|(repo, _)| **repo));
         let problem = format!("the forge refuses commit statuses of {repos}: {}", last.why);
         Finding::new(Warning, problem, "correct the token or the URL with `troupe repo add`")
     });
-    let late = state.outbox.iter().filter(|(_, notice)| age(facts, notice.at) > STATUS_STUCK);
+    let late = state.outbox.iter().filter(|(_, notice)| age(facts, notice.at) > MAX_STATUS_AGE);
     let repos = repositories(facts, late.filter_map(|(run, _)| state.repo_of(*run)));
     let stuck = (!repos.is_empty()).then(|| {
-        let problem =
-            format!("commit statuses of {repos} have waited for more than {} minutes", STATUS_STUCK / MINUTE);
+        let problem = format!(
+            "commit statuses of {repos} have waited for more than {} minutes",
+            MAX_STATUS_AGE / MINUTE
+        );
         Finding::new(Warning, problem, "check that the leader reaches the forge; its log has the error")
     });
     refusal.into_iter().chain(stuck).collect()
 }
 
-/// Repositories from before release 0.3 keep what they could reach until somebody narrows it.
+/// Repositories registered before release 0.3 keep their broad access until an administrator restricts it.
 pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
     let notice = |is_open: fn(&Repo) -> bool, problem: &str, options: &str| {
         let open = facts.state.repos.iter().filter(|(_, repo)| is_open(repo));
@@ -115,7 +117,7 @@ pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
 
 pub(super) fn backup(facts: &Facts) -> Vec<Finding> {
     let problem = match facts.state.last_backup.get(&()) {
-        Some(at) if age(facts, *at) < BACKUP_OLD => return Vec::new(),
+        Some(at) if age(facts, *at) < MAX_BACKUP_AGE => return Vec::new(),
         Some(at) => format!("the last backup was taken {}", relative(at.0, facts.now.0)),
         None => "no backup is on record".to_owned(),
     };

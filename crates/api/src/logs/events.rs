@@ -18,14 +18,14 @@ use crate::dto::{self, StepEvent};
 /// A comment is sent after this long without an event.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// Neighbouring frames share an event up to this size.
-const EVENT_BYTES: usize = 32 * 1024;
+const MAX_EVENT_BYTES: usize = 32 * 1024;
 
 pub(crate) struct Events {
     steps: Steps,
     timestamps: bool,
     /// The time that was last sent.
     time: Option<Timestamp>,
-    noticed: bool,
+    has_sent_notice: bool,
     /// Output for the next event, and the offset after it.
     pending: Vec<u8>,
     end: u64,
@@ -33,7 +33,7 @@ pub(crate) struct Events {
 
 impl Events {
     pub(crate) fn new(steps: Steps, timestamps: bool) -> Self {
-        Self { steps, timestamps, time: None, noticed: false, pending: Vec::new(), end: 0 }
+        Self { steps, timestamps, time: None, has_sent_notice: false, pending: Vec::new(), end: 0 }
     }
 
     /// `start` is the first offset, if the client cannot know it.
@@ -86,9 +86,9 @@ impl Events {
     }
 
     fn add_output(&mut self, frame: &FrameRef<'_>, out: &mut String) {
-        let output = output(frame, &mut self.noticed);
+        let output = output(frame, &mut self.has_sent_notice);
         let is_new_time = self.timestamps && self.time.replace(frame.at) != Some(frame.at);
-        if is_new_time || frame.offset != self.end || self.pending.len() + output.len() > EVENT_BYTES {
+        if is_new_time || frame.offset != self.end || self.pending.len() + output.len() > MAX_EVENT_BYTES {
             self.flush(out);
         }
         if is_new_time {

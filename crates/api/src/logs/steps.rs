@@ -9,7 +9,7 @@ use crate::problem::Problem;
 use crate::query::Queries;
 
 /// A step's event waits this long for its computed name, which travels through the cluster state.
-const NAME_PATIENCE: Duration = Duration::from_millis(250);
+const NAME_TIMEOUT: Duration = Duration::from_millis(250);
 /// Steps listed in an error.
 const MAX_LISTED: usize = 30;
 
@@ -18,7 +18,7 @@ pub(crate) struct Steps {
     viewer: TokenId,
     attempt: AttemptId,
     /// As in the workflow file.
-    written: Vec<String>,
+    declared_names: Vec<String>,
 }
 
 impl Steps {
@@ -28,7 +28,7 @@ impl Steps {
             store: store.clone(),
             viewer,
             attempt,
-            written: specs.into_iter().map(|step| step.name).collect(),
+            declared_names: specs.into_iter().map(|step| step.name).collect(),
         }
     }
 
@@ -42,15 +42,15 @@ impl Steps {
         if self.known_name(index).contains("${{") {
             let mut applied = self.store.applied();
             let reported = async { while self.awaits_report(index) && applied.changed().await.is_ok() {} };
-            let _as_written = tokio::time::timeout(NAME_PATIENCE, reported).await;
+            let _as_written = tokio::time::timeout(NAME_TIMEOUT, reported).await;
         }
         self.known_name(index)
     }
 
     /// The index of the step with this number or name.
-    pub(crate) fn find(&self, wanted: &str) -> Result<u16, Problem> {
-        let names: Vec<_> = (0..self.written.len()).map(|index| self.known_name(index)).collect();
-        find(&names, wanted).map(|index| index as u16).map_err(|why| Problem::invalid("step", why))
+    pub(crate) fn find(&self, selector: &str) -> Result<u16, Problem> {
+        let names: Vec<_> = (0..self.declared_names.len()).map(|index| self.known_name(index)).collect();
+        find(&names, selector).map(|index| index as u16).map_err(|why| Problem::invalid("step", why))
     }
 
     fn awaits_report(&self, index: usize) -> bool {
@@ -65,17 +65,21 @@ impl Steps {
         let queries = self.queries();
         let computed =
             queries.attempt(self.attempt).and_then(|attempt| Some(&attempt.steps.get(index)?.name));
-        computed.filter(|name| !name.is_empty()).or(self.written.get(index)).cloned().unwrap_or_default()
+        computed
+            .filter(|name| !name.is_empty())
+            .or(self.declared_names.get(index))
+            .cloned()
+            .unwrap_or_default()
     }
 }
 
 /// Takes the first rule that matches any step.
-fn find(names: &[String], wanted: &str) -> Result<usize, String> {
-    let wanted = wanted.trim();
-    let (number, lower) = (wanted.parse::<usize>().ok(), wanted.to_lowercase());
+fn find(names: &[String], selector: &str) -> Result<usize, String> {
+    let selector = selector.trim();
+    let (number, lower) = (selector.parse::<usize>().ok(), selector.to_lowercase());
     let rules: [&dyn Fn(&usize) -> bool; 4] = [
         &|index| number == Some(index + 1),
-        &|index| names[*index] == wanted,
+        &|index| names[*index] == selector,
         &|index| names[*index].to_lowercase() == lower,
         &|index| number.is_none() && !lower.is_empty() && names[*index].to_lowercase().contains(&lower),
     ];
@@ -83,7 +87,7 @@ fn find(names: &[String], wanted: &str) -> Result<usize, String> {
         let shown = steps.iter().take(MAX_LISTED).map(|index| format!("{} {:?}", index + 1, names[*index]));
         shown.chain((steps.len() > MAX_LISTED).then(|| "...".to_owned())).collect::<Vec<_>>().join(", ")
     };
-    let (all, shown) = (Vec::from_iter(0..names.len()), String::from_iter(wanted.chars().take(100)));
+    let (all, shown) = (Vec::from_iter(0..names.len()), String::from_iter(selector.chars().take(100)));
     for rule in rules {
         match &all.iter().copied().filter(rule).collect::<Vec<_>>()[..] {
             [] => {}
@@ -103,13 +107,13 @@ mod tests {
     #[test]
     fn step_is_found_by_number_name_or_unique_part() {
         let names = ["Build", "Build docs 9", "Übung", "2024"].map(str::to_owned);
-        for (wanted, index) in [("2", 1), (" build ", 0), ("DOCS", 1), ("übung", 2), ("2024", 3)] {
-            assert_eq!(find(&names, wanted), Ok(index), "{wanted}");
+        for (selector, index) in [("2", 1), (" build ", 0), ("DOCS", 1), ("übung", 2), ("2024", 3)] {
+            assert_eq!(find(&names, selector), Ok(index), "{selector}");
         }
-        for wanted in ["0", "9", "-1", "", "test"] {
+        for selector in ["0", "9", "-1", "", "test"] {
             assert!(
-                find(&names, wanted).unwrap_err().contains(r#"no step; the job has 1 "Build", 2"#),
-                "{wanted}"
+                find(&names, selector).unwrap_err().contains(r#"no step; the job has 1 "Build", 2"#),
+                "{selector}"
             );
         }
         assert!(find(&names, "bui").unwrap_err().ends_with(r#"give a number: 1 "Build", 2 "Build docs 9""#));

@@ -31,8 +31,8 @@ impl Stamps {
 }
 
 /// What people see of a frame. The first frame with dropped output becomes a notice.
-pub(crate) fn output<'a>(frame: &FrameRef<'a>, noticed: &mut bool) -> Cow<'a, [u8]> {
-    if !matches!(frame.note, Some(Content::Dropped(_))) || std::mem::replace(noticed, true) {
+pub(crate) fn output<'a>(frame: &FrameRef<'a>, has_sent_notice: &mut bool) -> Cow<'a, [u8]> {
+    if !matches!(frame.note, Some(Content::Dropped(_))) || std::mem::replace(has_sent_notice, true) {
         return frame.output.into();
     }
     let limit = frame.offset;
@@ -44,19 +44,19 @@ pub(crate) fn output<'a>(frame: &FrameRef<'a>, noticed: &mut bool) -> Cow<'a, [u
 pub(crate) struct Text {
     next_offset: u64,
     /// Bytes left until the limit.
-    room: u64,
+    remaining_bytes: u64,
     stamps: Option<Stamps>,
-    noticed: bool,
+    has_sent_notice: bool,
 }
 
 impl Text {
     pub(crate) fn new(from: u64, limit: Option<u64>, timestamps: bool) -> Self {
         let stamps = timestamps.then(Stamps::default);
-        Self { next_offset: from, room: limit.unwrap_or(u64::MAX), stamps, noticed: false }
+        Self { next_offset: from, remaining_bytes: limit.unwrap_or(u64::MAX), stamps, has_sent_notice: false }
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.room == 0
+        self.remaining_bytes == 0
     }
 
     pub(crate) fn next_offset(&self) -> u64 {
@@ -67,14 +67,14 @@ impl Text {
     pub(crate) fn push(&mut self, frames: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(frames.len());
         for mut frame in FrameRef::all(frames) {
-            frame.output = frame.output.get(..self.room as usize).unwrap_or(frame.output);
-            let (output, before) = (output(&frame, &mut self.noticed), out.len());
+            frame.output = frame.output.get(..self.remaining_bytes as usize).unwrap_or(frame.output);
+            let (output, before) = (output(&frame, &mut self.has_sent_notice), out.len());
             match &mut self.stamps {
                 Some(stamps) => stamps.push(frame.at.0, &output, &mut out),
                 None => out.extend_from_slice(&output),
             }
             self.next_offset = self.next_offset.max(frame.offset + output.len() as u64);
-            self.room = self.room.saturating_sub((out.len() - before) as u64);
+            self.remaining_bytes = self.remaining_bytes.saturating_sub((out.len() - before) as u64);
             if self.is_full() {
                 break;
             }

@@ -10,9 +10,9 @@ use crate::declaration::parameters::{self, Parameter, Values};
 use crate::declaration::{Access, Declaration, Media, SchemaFn, Success, schema};
 use crate::dto::TokenRight;
 use crate::problem::{Code, Problem};
-use schemas::{PLACE, Schemas};
+use schemas::{SCHEMA_PREFIX, Schemas};
 
-const ABOUT: &str = "Any node answers every request. A change is answered once a quorum has committed it. Reads return \
+const DESCRIPTION: &str = "Any node answers every request. A change is answered once a quorum has committed it. Reads return \
     what the node has applied so far; `X-Troupe-Index` gives the last log entry. Times are milliseconds since \
     1970-01-01 UTC. HEAD is supported wherever GET is. Parameters that are not described here are refused.";
 const TAGS: [(&str, &str); 7] = [
@@ -49,10 +49,10 @@ const SIGNATURES: [(&str, &str, &str); 7] = [
 
 pub(crate) fn document(operations: &[&Declaration]) -> Value {
     let mut schemas = Schemas::new();
-    let codes = about_codes();
-    let failures = operations.iter().copied().flat_map(failures).map(|(_, of_status)| of_status);
+    let codes = code_descriptions();
+    let failures = operations.iter().copied().flat_map(failures).map(|(_, code_names)| code_names);
     let responses: BTreeMap<_, _> =
-        failures.map(|of_status| (of_status.join("-or-"), failure(&of_status, &codes))).collect();
+        failures.map(|code_names| (code_names.join("-or-"), failure(&code_names, &codes))).collect();
     let paths = paths(operations, &mut schemas);
     json!({
         "openapi": "3.1.0",
@@ -60,7 +60,7 @@ pub(crate) fn document(operations: &[&Declaration]) -> Value {
             "title": "Troupe",
             "version": env!("CARGO_PKG_VERSION"),
             "summary": "A build cluster of identical nodes.",
-            "description": ABOUT,
+            "description": DESCRIPTION,
             "license": { "name": env!("CARGO_PKG_LICENSE"), "identifier": env!("CARGO_PKG_LICENSE") },
         },
         "servers": [{ "url": "/", "description": "The node that serves this description." }],
@@ -104,7 +104,7 @@ fn paths(operations: &[&Declaration], schemas: &mut Schemas) -> BTreeMap<&'stati
 }
 
 /// Error codes by name, each with the doc comment of its variant.
-fn about_codes() -> BTreeMap<String, (Code, String)> {
+fn code_descriptions() -> BTreeMap<String, (Code, String)> {
     let schema = schemars::schema_for!(Code).to_value();
     let all = schema["oneOf"].as_array().into_iter().flatten();
     all.filter_map(|one| {
@@ -116,7 +116,7 @@ fn about_codes() -> BTreeMap<String, (Code, String)> {
 
 fn path_item(path: &str) -> Map<String, Value> {
     let names = path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let declared = names.filter_map(|name| parameters::OF_PATHS.iter().find(|one| one.name == name));
+    let declared = names.filter_map(|name| parameters::PATH_PARAMETERS.iter().find(|one| one.name == name));
     let parameters: Vec<_> = declared.map(|one| parameter(one, "path")).collect();
     let mut item = Map::new();
     if !parameters.is_empty() {
@@ -125,18 +125,18 @@ fn path_item(path: &str) -> Map<String, Value> {
     item
 }
 
-fn parameter(parameter: &Parameter, place: &str) -> Value {
-    let mut written = json!({
+fn parameter(parameter: &Parameter, location: &str) -> Value {
+    let mut object = json!({
         "name": parameter.name,
-        "in": place,
+        "in": location,
         "description": parameter.description,
-        "required": place == "path",
+        "required": location == "path",
         "schema": values(parameter.values),
     });
     if let Values::Text { example, .. } = parameter.values {
-        written["example"] = example.into();
+        object["example"] = example.into();
     }
-    written
+    object
 }
 
 fn values(values: Values) -> Value {
@@ -167,11 +167,11 @@ fn write_operation(operation: &Declaration, schemas: &mut Schemas) -> Value {
     for success in operation.successes {
         responses.insert(success.status.to_string(), answer(success, operation.answer, schemas));
     }
-    for (status, of_status) in failures(operation) {
-        let place = format!("#/components/responses/{}", of_status.join("-or-"));
-        responses.insert(status.to_string(), json!({ "$ref": place }));
+    for (status, code_names) in failures(operation) {
+        let location = format!("#/components/responses/{}", code_names.join("-or-"));
+        responses.insert(status.to_string(), json!({ "$ref": location }));
     }
-    let mut written = json!({
+    let mut object = json!({
         "operationId": operation.id(),
         "summary": operation.doc_paragraph(0),
         "tags": [operation.tag],
@@ -179,21 +179,21 @@ fn write_operation(operation: &Declaration, schemas: &mut Schemas) -> Value {
         "responses": responses,
     });
     if let Some(description) = operation.doc_paragraph(1) {
-        written["description"] = description.into();
+        object["description"] = description.into();
     }
     if !parameters.is_empty() {
-        written["parameters"] = parameters.into();
+        object["parameters"] = parameters.into();
     }
     if operation.takes_body() {
-        let content = content(operation.body, |of| schemas.request(of));
-        written["requestBody"] = json!({ "required": true, "content": content });
+        let content = content(operation.body, |schema_fn| schemas.request(schema_fn));
+        object["requestBody"] = json!({ "required": true, "content": content });
     }
-    written
+    object
 }
 
 fn content(media: &[Media], mut schema: impl FnMut(SchemaFn) -> Value) -> Value {
     let all = media.iter().map(|one| match one {
-        Media::Json(of) => ("application/json".to_owned(), json!({ "schema": schema(*of) })),
+        Media::Json(schema_fn) => ("application/json".to_owned(), json!({ "schema": schema(*schema_fn) })),
         Media::Form => {
             let payload = json!({ "type": "string", "contentMediaType": "application/json" });
             let form =
@@ -201,9 +201,9 @@ fn content(media: &[Media], mut schema: impl FnMut(SchemaFn) -> Value) -> Value 
             ("application/x-www-form-urlencoded".to_owned(), json!({ "schema": form }))
         }
         // OpenAPI 3.1 has no keyword for the items of a stream.
-        Media::Events(of) => (
+        Media::Events(schema_fn) => (
             "text/event-stream".to_owned(),
-            json!({ "schema": { "type": "string" }, "x-event-data": schema(*of) }),
+            json!({ "schema": { "type": "string" }, "x-event-data": schema(*schema_fn) }),
         ),
         Media::Text(kind) => ((*kind).to_owned(), json!({ "schema": { "type": "string" } })),
         // In OpenAPI 3.1, a body of raw bytes has no schema.
@@ -226,7 +226,7 @@ fn answer(success: &Success, media: &[Media], schemas: &mut Schemas) -> Value {
     json!({
         "description": success.description,
         "headers": headers,
-        "content": content(media, |of| schemas.answer(of)),
+        "content": content(media, |schema_fn| schemas.answer(schema_fn)),
     })
 }
 
@@ -240,9 +240,9 @@ fn failures(operation: &Declaration) -> BTreeMap<u16, Vec<String>> {
 }
 
 /// The response for the error codes that share a status.
-fn failure(of_status: &[String], codes: &BTreeMap<String, (Code, String)>) -> Value {
+fn failure(code_names: &[String], codes: &BTreeMap<String, (Code, String)>) -> Value {
     let mut headers = json!({ "X-Troupe-Index": header("X-Troupe-Index") });
-    let known = || of_status.iter().filter_map(|name| Some((name, codes.get(name)?)));
+    let known = || code_names.iter().filter_map(|name| Some((name, codes.get(name)?)));
     if known().all(|(_, (code, _))| code.retry_after().is_some()) {
         headers["Retry-After"] = header("Retry-After");
     }
@@ -250,8 +250,8 @@ fn failure(of_status: &[String], codes: &BTreeMap<String, (Code, String)>) -> Va
         headers["WWW-Authenticate"] = header("WWW-Authenticate");
     }
     let lines: Vec<_> = known().map(|(name, (_, about))| format!("`{name}`: {about}")).collect();
-    let only = json!({ "properties": { "code": { "enum": of_status } } });
-    let schema = json!({ "allOf": [{ "$ref": format!("{PLACE}Problem") }, only] });
+    let only = json!({ "properties": { "code": { "enum": code_names } } });
+    let schema = json!({ "allOf": [{ "$ref": format!("{SCHEMA_PREFIX}Problem") }, only] });
     json!({
         "description": lines.join("\n\n"),
         "headers": headers,
@@ -299,20 +299,23 @@ mod tests {
     fn operations_and_their_errors_are_unique() {
         let mut seen = Vec::new();
         for operation in ALL {
-            let place = (&operation.method, operation.path);
-            assert!(!seen.iter().any(|(other, id)| *other == place || *id == operation.id()), "{place:?}");
-            seen.push((place, operation.id()));
+            let location = (&operation.method, operation.path);
+            assert!(
+                !seen.iter().any(|(other, id)| *other == location || *id == operation.id()),
+                "{location:?}"
+            );
+            seen.push((location, operation.id()));
             let mut errors = operation.errors();
             let count = errors.len();
             errors.sort_by_key(|code| code.name());
             errors.dedup();
-            assert_eq!(errors.len(), count, "{place:?}: {errors:?}");
+            assert_eq!(errors.len(), count, "{location:?}: {errors:?}");
         }
     }
 
     #[test]
     fn every_error_code_has_a_description() {
-        let about = about_codes();
+        let about = code_descriptions();
         for code in ALL.iter().flat_map(|operation| operation.errors()) {
             assert_eq!(about.get(&code.name()).map(|(code, _)| *code), Some(code));
         }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use crate::declaration::SchemaFn;
 
 /// Where the document keeps its schemas.
-pub(super) const PLACE: &str = "#/components/schemas/";
+pub(super) const SCHEMA_PREFIX: &str = "#/components/schemas/";
 
 /// Collects the schema definitions of a document.
 ///
@@ -31,12 +31,12 @@ impl Schemas {
         }
     }
 
-    pub(super) fn request(&mut self, of: SchemaFn) -> Value {
-        of(&mut self.requests).to_value()
+    pub(super) fn request(&mut self, schema_fn: SchemaFn) -> Value {
+        schema_fn(&mut self.requests).to_value()
     }
 
-    pub(super) fn answer(&mut self, of: SchemaFn) -> Value {
-        of(&mut self.answers).to_value()
+    pub(super) fn answer(&mut self, schema_fn: SchemaFn) -> Value {
+        schema_fn(&mut self.answers).to_value()
     }
 
     /// All definitions. A test ensures that a type used in both requests and answers has the same schema in

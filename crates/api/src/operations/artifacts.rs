@@ -36,11 +36,11 @@ const ETAG: Parameter =
     any_text("SHA-256 digest of the whole file, in quotes.", "\"2d711642\"").named("ETag");
 
 /// Files in a page. Programs for release 0.1 expect 1,000 files and all step summaries in one.
-const PAGE: usize = 2000;
+const FILES_PER_PAGE: usize = 2000;
 /// How long the view of an attempt waits for its lists of files.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 /// Manifests that one request reads at the same time.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_READS: usize = 8;
 
 operation! {
     /// List the artifacts of a run
@@ -79,59 +79,62 @@ async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactV
     let invalid = || Problem::invalid("cursor", "expected the value of `next` in the previous page");
     let cursor = cursor.as_deref().map(|cursor| cursor.split_once('/').ok_or_else(invalid)).transpose()?;
     let mut all = call.queries().artifacts(call.path_attempt()?);
-    all.retain(|one| name.as_ref().is_none_or(|name| *name == one.name));
+    all.retain(|artifact| name.as_ref().is_none_or(|name| *name == artifact.name));
     if let Some((name, _)) = cursor {
-        all.drain(..all.iter().position(|one| one.name == name).ok_or_else(|| no_artifact(name))?);
+        all.drain(..all.iter().position(|artifact| artifact.name == name).ok_or_else(|| no_artifact(name))?);
     }
-    let files = list(call, all, cursor.map_or("", |(_, path)| path), None);
-    let mut items: Vec<_> = files.take(PAGE + 1).try_collect().await.map_err(Problem::unreadable_output)?;
-    let next = items.get(PAGE).map(|file| format!("{}/{}", file.name, file.path));
-    items.truncate(PAGE);
+    let files = list_files(call, all, cursor.map_or("", |(_, path)| path), None);
+    let mut items: Vec<_> =
+        files.take(FILES_PER_PAGE + 1).try_collect().await.map_err(Problem::unreadable_output)?;
+    let next = items.get(FILES_PER_PAGE).map(|file| format!("{}/{}", file.name, file.path));
+    items.truncate(FILES_PER_PAGE);
     Ok(Page { items, next })
 }
 
 /// The first files of an attempt that can be listed in time, and whether it has others.
 pub(super) async fn first_files(call: &Context<'_>, attempt: AttemptId) -> (Vec<ArtifactView>, bool) {
     let all = call.queries().artifacts(attempt);
-    let count: u64 = all.iter().map(|one| one.contents.totals().0).sum();
-    let files = list(call, all, "", Some(Instant::now() + VIEW_TIMEOUT));
-    let files: Vec<_> = files.filter_map(|file| std::future::ready(file.ok())).take(PAGE).collect().await;
+    let count: u64 = all.iter().map(|artifact| artifact.contents.totals().0).sum();
+    let files = list_files(call, all, "", Some(Instant::now() + VIEW_TIMEOUT));
+    let files: Vec<_> =
+        files.filter_map(|file| std::future::ready(file.ok())).take(FILES_PER_PAGE).collect().await;
     let is_incomplete = (files.len() as u64) < count;
     (files, is_incomplete)
 }
 
 /// Lists a page and one file more of each artifact, the first from this path on. An artifact that cannot be
 /// listed gives one error.
-fn list<'a>(
+fn list_files<'a>(
     call: &'a Context<'_>,
     all: Vec<Listed>,
     from: &'a str,
     deadline: Option<Instant>,
 ) -> BoxStream<'a, io::Result<ArtifactView>> {
-    let each = stream::iter(all).enumerate().map(move |(at, one)| async move {
+    let each = stream::iter(all).enumerate().map(move |(at, artifact)| async move {
         let read = async {
-            let files = open(call, &one).await?.files(if at == 0 { from } else { "" }).take(PAGE + 1);
-            files.map_ok(|file| ArtifactView::of(&one, file)).try_collect::<Vec<_>>().await
+            let files =
+                open(call, &artifact).await?.files(if at == 0 { from } else { "" }).take(FILES_PER_PAGE + 1);
+            files.map_ok(|file| ArtifactView::from_entry(&artifact, file)).try_collect::<Vec<_>>().await
         };
         match deadline {
             Some(deadline) => timeout_at(deadline, read).await?,
             None => read.await,
         }
     });
-    each.buffered(AT_ONCE).map_ok(|files| stream::iter(files).map(Ok)).try_flatten().boxed()
+    each.buffered(MAX_CONCURRENT_READS).map_ok(|files| stream::iter(files).map(Ok)).try_flatten().boxed()
 }
 
-async fn open(call: &Context<'_>, one: &Listed) -> io::Result<Reader> {
-    let opened = Reader::open(Arc::new(call.api.storage.clone()), one.contents.clone()).await;
-    opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", one.name)))
+async fn open(call: &Context<'_>, artifact: &Listed) -> io::Result<Reader> {
+    let opened = Reader::open(Arc::new(call.api.storage.clone()), artifact.contents.clone()).await;
+    opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", artifact.name)))
 }
 
 /// Opens the artifact that a request names.
-async fn named(call: &Context<'_>) -> Result<(String, Reader), Problem> {
+async fn open_named(call: &Context<'_>) -> Result<(String, Reader), Problem> {
     let name = call.request.param::<String>("name")?.unwrap_or_default();
     let all = call.queries().artifacts(call.path_attempt()?);
-    let one = all.iter().find(|one| one.name == name).ok_or_else(|| no_artifact(&name))?;
-    Ok((name, open(call, one).await.map_err(Problem::unreadable_output)?))
+    let artifact = all.iter().find(|artifact| artifact.name == name).ok_or_else(|| no_artifact(&name))?;
+    Ok((name, open(call, artifact).await.map_err(Problem::unreadable_output)?))
 }
 
 fn no_artifact(name: &str) -> Problem {
@@ -162,7 +165,7 @@ operation! {
 }
 
 async fn read_artifact_zip(call: &Call<'_, ReadArtifactZip>) -> Result<Raw, Problem> {
-    let (name, reader) = named(call).await?;
+    let (name, reader) = open_named(call).await?;
     let mut response = attachment(reader.zip().await.map_err(Problem::unreadable_output)?, "application/zip");
     let plain = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "_");
     let file = Some(plain.trim_start_matches('.')).filter(|file| !file.is_empty()).unwrap_or("artifact");
@@ -201,12 +204,12 @@ operation! {
 }
 
 async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<Raw, Problem> {
-    let (path, (_, reader)) = (call.request.captured.get("path"), named(call).await?);
+    let (path, (_, reader)) = (call.request.path_values.get("path"), open_named(call).await?);
     let file = reader.find(path).await.map_err(Problem::unreadable_output)?;
     let file = file.ok_or_else(|| Problem::not_found("artifact", &path))?;
     let (size, tag) = (file.size, format!("\"{}\"", hex::encode(file.digest)));
     let is_unchanged = call.request.header("if-range").is_none_or(|known| known == tag);
-    let part = call.request.header("range").filter(|_| is_unchanged).and_then(|text| range(text, size));
+    let part = call.request.header("range").filter(|_| is_unchanged).and_then(|text| parse_range(text, size));
     if part.as_ref().is_some_and(Range::is_empty) {
         let why = format!("the range is outside the file ({size} bytes)");
         let mut response = Problem::new(Code::RangeNotSatisfiable, why).into_response();
@@ -228,7 +231,7 @@ async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<Raw, Problem> {
 
 /// The part of a file that a `Range` header asks for. None unless it has one valid range of bytes: HTTP lets a
 /// server ignore the header.
-fn range(header: &str, size: u64) -> Option<Range<u64>> {
+fn parse_range(header: &str, size: u64) -> Option<Range<u64>> {
     let (_, range) = header.split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
     match range.trim().split_once('-')? {
         ("", length) => Some(size.saturating_sub(length.parse().ok()?)..size),

@@ -23,9 +23,9 @@ use crate::response::set_header;
 use crate::services::Api;
 use crate::{archive, response};
 
-/// At most this many pieces wait for the reader, each of `PIECE` bytes. This bounds the memory of a backup.
-const WAITING: usize = 8;
-const PIECE: usize = 256 * 1024;
+/// At most this many chunks wait for the reader. This bounds the memory of a backup.
+const MAX_PENDING_CHUNKS: usize = 8;
+const CHUNK_BYTES: usize = 256 * 1024;
 
 operation! {
     /// Back up the cluster for `troupe cluster restore`
@@ -47,51 +47,51 @@ operation! {
 async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
     call.api.store.linearizable().await?;
-    let taken = Taken::of(&call.api.store, now());
+    let snapshot = Taken::of(&call.api.store, now());
     let storage = blobs.then(|| call.api.storage.clone());
-    let (sender, pieces) = mpsc::channel(WAITING);
-    let pieces_to = Pieces { to: sender.clone(), stop: call.api.shutdown.clone() };
+    let (sender, chunks) = mpsc::channel(MAX_PENDING_CHUNKS);
+    let writer = ChunkWriter { to: sender.clone(), stop: call.api.shutdown.clone() };
     let api = Arc::clone(call.api);
-call.api.tasks.spawn_blocking(move || {
-        if let Err(error) = write(&taken, storage.as_ref(), pieces_to) {
+    call.api.tasks.spawn_blocking(move || {
+        if let Err(error) = write(&snapshot, storage.as_ref(), writer) {
             tracing::warn!(%error, "a backup failed before it was complete");
             // Tell the reader that the backup is incomplete. Even without this error, it would notice the
             // missing end of the file.
             drop(sender.try_send(Err(error)));
         } else {
-            Handle::current().block_on(api.shutdown.run_until_cancelled(record(&api)));
+            Handle::current().block_on(api.shutdown.run_until_cancelled(record_backup(&api)));
         }
     });
-    let mut response = response::stream(ReceiverStream::new(pieces).boxed(), "application/octet-stream");
+    let mut response = response::stream(ReceiverStream::new(chunks).boxed(), "application/octet-stream");
     set_header(&mut response, header::CONTENT_DISPOSITION, "attachment");
     Ok(Raw(response))
 }
 
 /// Records the backup for `troupe health`. It is usable even if this fails.
-async fn record(api: &Api) {
+async fn record_backup(api: &Api) {
     if let Err(error) = api.store.propose(RecordBackup { node: api.storage.parts().node }.into()).await {
         tracing::info!(%error, "failed to record the time of a backup");
     }
 }
 
-fn write(taken: &Taken, storage: Option<&ClusterStorage>, to: Pieces) -> io::Result<()> {
-    let mut writer = taken.write(BufWriter::with_capacity(PIECE, to))?;
+fn write(snapshot: &Taken, storage: Option<&ClusterStorage>, to: ChunkWriter) -> io::Result<()> {
+    let mut writer = snapshot.write(BufWriter::with_capacity(CHUNK_BYTES, to))?;
     if let Some(storage) = storage {
-        archive::pack(taken.state(), storage, &mut writer)?;
+        archive::pack(snapshot.state(), storage, &mut writer)?;
     }
     writer.end()
 }
 
 /// Passes what is written on to the client, until the node stops.
-struct Pieces {
+struct ChunkWriter {
     to: mpsc::Sender<io::Result<Bytes>>,
     stop: CancellationToken,
 }
 
-impl Write for Pieces {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = Bytes::copy_from_slice(bytes);
-        let sent = Handle::current().block_on(self.stop.run_until_cancelled(self.to.send(Ok(piece))));
+        let chunk = Bytes::copy_from_slice(bytes);
+        let sent = Handle::current().block_on(self.stop.run_until_cancelled(self.to.send(Ok(chunk))));
         if matches!(sent, Some(Ok(()))) { Ok(bytes.len()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
     }
 

@@ -25,13 +25,13 @@ struct CacheFilter {
 }
 
 impl CacheFilter {
-    fn of(request: &Request) -> Result<Self, Problem> {
+    fn from_request(request: &Request) -> Result<Self, Problem> {
         let text = |name| request.param::<String>(name).map(Option::unwrap_or_default);
         Ok(Self { scope: text("scope")?, key: text("key")? })
     }
 
     /// Must select the same caches as `Command::RemoveCaches`.
-    fn has(&self, (_, scope, key, _): &CacheId) -> bool {
+    fn matches(&self, (_, scope, key, _): &CacheId) -> bool {
         (self.scope.is_empty() || **scope == *self.scope) && key.starts_with(&self.key)
     }
 }
@@ -53,16 +53,16 @@ operation! {
 }
 
 async fn list_caches(call: &Call<'_, ListCaches>) -> Result<Page<CacheView>, Problem> {
-    let (wanted, chosen) =
-        (PageRequest::<CacheCursor>::from_request(call.request)?, CacheFilter::of(call.request)?);
+    let (page, selection) =
+        (PageRequest::<CacheCursor>::from_request(call.request)?, CacheFilter::from_request(call.request)?);
     let repo = call.path_repo()?;
-    let after = wanted.cursor.map(|cursor| cursor.id(repo));
+    let after = page.cursor.map(|cursor| cursor.id(repo));
     let queries = call.queries();
     let entries = queries
         .caches(repo)
-        .filter(|(id, _)| chosen.has(id) && after.as_ref().is_none_or(|after| *id > after))
-        .map(|(id, entry)| (CacheCursor::of(id), queries.cache_view(entry)));
-    Ok(Page::take(wanted.limit, entries))
+        .filter(|(id, _)| selection.matches(id) && after.as_ref().is_none_or(|after| *id > after))
+        .map(|(id, entry)| (CacheCursor::from_id(id), queries.cache_view(entry)));
+    Ok(Page::take(page.limit, entries))
 }
 
 operation! {
@@ -78,12 +78,12 @@ operation! {
 
 /// Removes the chosen caches from the cluster state. Nodes delete the bytes later, when nothing needs them.
 async fn remove_caches(call: &Call<'_, RemoveCaches>) -> Result<CachesRemoved, Problem> {
-    let chosen = CacheFilter::of(call.request)?;
+    let selection = CacheFilter::from_request(call.request)?;
     // Apply everything committed first, so that the count includes caches just stored through another node.
     call.api.store.linearizable().await?;
     let repo = call.path_repo()?;
-    let removed = call.queries().caches(repo).filter(|(id, _)| chosen.has(id)).count();
-    let command = Command::RemoveCaches { repo, scope: chosen.scope, key_prefix: chosen.key };
+    let removed = call.queries().caches(repo).filter(|(id, _)| selection.matches(id)).count();
+    let command = Command::RemoveCaches { repo, scope: selection.scope, key_prefix: selection.key };
     call.commit(command).await?;
     Ok(CachesRemoved { removed })
 }

@@ -60,7 +60,7 @@ operation! {
 }
 
 async fn get_delivery(call: &Call<'_, GetDelivery>) -> Result<DeliveryView, Problem> {
-    let id: DeliveryId = call.request.id("delivery")?;
+    let id: DeliveryId = call.request.path_param("delivery")?;
     let queries = call.queries();
     let found = queries.delivery(id).ok_or_else(|| Problem::not_found("delivery", &id))?;
     Ok(queries.delivery_view(id, found))
@@ -81,7 +81,7 @@ operation! {
 }
 
 async fn cancel_delivery(call: &Call<'_, CancelDelivery>) -> Result<DeliveryCancelled, Problem> {
-    let delivery: DeliveryId = call.request.id("delivery")?;
+    let delivery: DeliveryId = call.request.path_param("delivery")?;
     call.commit(domain::CancelDelivery { delivery, sender: call.caller.sender() }.into()).await?;
     Ok(DeliveryCancelled { cancelled: delivery.to_string() })
 }

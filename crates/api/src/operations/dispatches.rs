@@ -27,11 +27,11 @@ operation! {
 }
 
 async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<Accepted, Problem> {
-    let name: RepoName = call.request.id("repo")?;
+    let name: RepoName = call.request.path_param("repo")?;
     let body = call.unparsed_body().await?;
-    let wanted = body.parse()?;
-    check_ref(&wanted.git_ref).map_err(|error| Problem::invalid("git_ref", error))?;
-    let workflow = &wanted.workflow;
+    let input = body.parse()?;
+    check_ref(&input.git_ref).map_err(|error| Problem::invalid("git_ref", error))?;
+    let workflow = &input.workflow;
     if !(1..=MAX_WORKFLOW_BYTES).contains(&workflow.len())
         || workflow.contains("..")
         || workflow.contains(char::is_control)
@@ -39,7 +39,7 @@ async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<Accepted, Problem> {
         let why = format!("expected 1 to {MAX_WORKFLOW_BYTES} bytes without .. or control characters");
         return Err(Problem::invalid("workflow", why));
     }
-    let git_ref = wanted.git_ref;
+    let git_ref = input.git_ref;
     // Refuse refs of pull requests: they would run workflows of people who may not push, with this
     // repository's secrets. Whether a short name is a branch or a tag is decided when it is looked up.
     let allowed = ["refs/heads/", "refs/tags/"].iter().any(|kind| git_ref.starts_with(kind));
@@ -47,7 +47,7 @@ async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<Accepted, Problem> {
         let why = "expected the name of a branch or a tag, refs/heads/... or refs/tags/...";
         return Err(Problem::invalid("git_ref", why));
     }
-    let inputs = wanted.inputs.into_iter().map(|(name, value)| {
+    let inputs = input.inputs.into_iter().map(|(name, value)| {
         let value = match value {
             Input::Text(text) => Value::String(text),
             Input::Boolean(value) => Value::Bool(value),
@@ -56,7 +56,7 @@ async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<Accepted, Problem> {
         (name, value)
     });
     let inputs: serde_json::Map<_, _> = inputs.collect();
-    let payload = json!({ "inputs": inputs, "ref": git_ref, "workflow": wanted.workflow });
+    let payload = json!({ "inputs": inputs, "ref": git_ref, "workflow": input.workflow });
     let event = Event {
         git_ref,
         sender: call.caller.sender(),
@@ -65,7 +65,7 @@ async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<Accepted, Problem> {
     };
     let identity =
         RequestIdentity { key: call.request.idempotency_key(call.caller.token)?, body: &body.bytes };
-    accept(call, &name, identity, event, wanted.workflow, "inputs").await
+    accept(call, &name, identity, event, input.workflow, "inputs").await
 }
 
 operation! {
@@ -84,15 +84,15 @@ operation! {
 }
 
 async fn tell_repository(call: &mut Call<'_, TellRepository>) -> Result<Accepted, Problem> {
-    let name: RepoName = call.request.id("repo")?;
+    let name: RepoName = call.request.path_param("repo")?;
     let body = call.unparsed_body().await?;
-    let wanted = body.parse()?;
-    let kind = &wanted.event_type;
+    let input = body.parse()?;
+    let kind = &input.event_type;
     if !(1..=MAX_EVENT_BYTES).contains(&kind.len()) || kind.contains(char::is_control) {
         let why = format!("expected 1 to {MAX_EVENT_BYTES} bytes without control characters");
         return Err(Problem::invalid("event_type", why));
     }
-    let payload = json!({ "action": kind, "client_payload": wanted.client_payload });
+    let payload = json!({ "action": kind, "client_payload": input.client_payload });
     let event = Event {
         sender: call.caller.sender(),
         title: kind.clone(),
@@ -119,17 +119,18 @@ async fn accept(
     only_path: String,
     field: &str,
 ) -> Result<Accepted, Problem> {
-    let most = limits::MAX_PAYLOAD_BYTES;
-    if event.payload.len() > most {
-        let why = format!("the whole event takes {} bytes, the limit is {most}", event.payload.len());
+    let max_bytes = limits::MAX_PAYLOAD_BYTES;
+    if event.payload.len() > max_bytes {
+        let why = format!("the whole event takes {} bytes, the limit is {max_bytes}", event.payload.len());
         return Err(Problem::invalid(field, why));
     }
     let repo = call.queries().resolve_repo(name)?;
-    call.api.admit()?;
+    call.api.admit_new_jobs()?;
     let id = DeliveryId::from_parts(now(), rand::random());
     // A request without a key or with a new one is never a repetition, so its digest must be unique.
-    let own = if identity.key.is_empty() { id.to_string() } else { identity.key.clone() };
-    let digest = Sha256::new_with_prefix(own).chain_update([0]).chain_update(identity.body).finalize().into();
+    let unique = if identity.key.is_empty() { id.to_string() } else { identity.key.clone() };
+    let digest =
+        Sha256::new_with_prefix(unique).chain_update([0]).chain_update(identity.body).finalize().into();
     let key = if identity.key.is_empty() { identity.key } else { format!("api:{}", identity.key) };
     let command = Command::AcceptDelivery { id, repo, key, digest, event, only_path };
     match call.propose(command).await? {

@@ -22,7 +22,7 @@ operation! {
 async fn list_environments(call: &Call<'_, ListEnvironments>) -> Result<Page<EnvironmentView>, Problem> {
     let repo = call.path_repo()?;
     let queries = call.queries();
-    let items = queries.environments(repo).map(EnvironmentView::of).collect();
+    let items = queries.environments(repo).map(EnvironmentView::from_environment).collect();
     Ok(Page::complete(items))
 }
 
@@ -42,7 +42,7 @@ operation! {
 
 async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<EnvironmentPut, Problem> {
     let repo = call.path_repo()?;
-    let name: String = call.request.id("environment")?;
+    let name: String = call.request.path_param("environment")?;
     let dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds } = call.body().await?;
     if approval.is_none() {
         // Another node may just have turned it on.
@@ -74,7 +74,7 @@ operation! {
 
 async fn remove_environment(call: &Call<'_, RemoveEnvironment>) -> Result<EnvironmentRemoved, Problem> {
     let repo = call.path_repo()?;
-    let name: String = call.request.id("environment")?;
+    let name: String = call.request.path_param("environment")?;
     call.commit(Command::RemoveEnvironment { repo, name: name.clone() }).await?;
     Ok(EnvironmentRemoved { removed: name })
 }

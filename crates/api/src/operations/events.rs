@@ -26,8 +26,8 @@ use crate::response;
 
 const ID: Values = Values::Text { pattern: EVENT_ID, example: "1207-0" };
 
-/// Changes that are read, and written, at once.
-const BATCH: usize = 128;
+/// Maximum number of changes that are read and sent together.
+const BATCH_SIZE: usize = 128;
 /// The position is sent after this long without an event.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
@@ -67,16 +67,16 @@ operation! {
 }
 
 async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
-    // A browser reconnects with its first URL, so the header counts more than the parameter.
+    // A browser reconnects with its first URL, so the header takes precedence over the parameter.
     let resumed =
         call.request.header("last-event-id").filter(|id| !id.is_empty()).map(str::parse::<ChangeId>);
     let resumed = resumed.transpose().map_err(|error| Problem::invalid("Last-Event-ID", error))?;
     let after = resumed.or(call.request.param("after")?);
-    let filter = match Filter::of(call).await {
+    let filter = match EventFilter::from_request(call).await {
         // This node may not have applied yet what the filter names.
         Err(problem) if problem.code == Code::NotFound => {
             call.api.store.linearizable().await?;
-            Filter::of(call).await?
+            EventFilter::from_request(call).await?
         }
         filter => filter?,
     };
@@ -84,7 +84,7 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
     if let (Some(run), None) = (filter.run, after) {
         runs::find_view(call, run).await?;
     }
-    let (start, first) = begin(&call.api.store, after).await?;
+    let (start, first) = start_position(&call.api.store, after).await?;
     let events = futures::stream::iter([first]).chain(follow(
         call.api.store.clone(),
         call.caller.token,
@@ -95,8 +95,8 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
     Ok(Raw(response::event_stream(events.boxed())))
 }
 
-/// Where the stream starts, and the frame that tells the client.
-async fn begin(store: &Store, after: Option<ChangeId>) -> Result<(ChangeId, String), Problem> {
+/// Returns the position where the stream starts, and its first frame.
+async fn start_position(store: &Store, after: Option<ChangeId>) -> Result<(ChangeId, String), Problem> {
     let start = after.unwrap_or_else(|| store.last_change());
     let applied = store.view().current().index;
     if start.index > applied && start.index > store.linearizable().await? {
@@ -107,20 +107,25 @@ async fn begin(store: &Store, after: Option<ChangeId>) -> Result<(ChangeId, Stri
     Ok((start, position(start)))
 }
 
-fn follow(store: Store, viewer: TokenId, filter: Filter, mut after: ChangeId) -> impl Stream<Item = String> {
+fn follow(
+    store: Store,
+    viewer: TokenId,
+    filter: EventFilter,
+    mut after: ChangeId,
+) -> impl Stream<Item = String> {
     async_stream::stream! {
         let (mut applied, mut due) = (store.applied(), Instant::now() + KEEP_ALIVE);
         loop {
             applied.mark_unchanged();
-            let changes = store.changes_after(after, BATCH);
-            // Read after the changes, the state knows all runs that they name.
+            let changes = store.changes_after(after, BATCH_SIZE);
+            // Read the state after the changes, so that it has every run that they name.
             let text = frames(&Queries::new(store.state(), Some(viewer)), &filter, &changes);
             after = changes.next;
             if !text.is_empty() || due <= Instant::now() {
                 yield if text.is_empty() { position(after) } else { text };
                 due = Instant::now() + KEEP_ALIVE;
             }
-            if changes.items.len() == BATCH {
+            if changes.items.len() == BATCH_SIZE {
                 tokio::task::yield_now().await;
             } else if let Ok(Err(_)) = timeout_at(due, applied.changed()).await {
                 break;
@@ -130,11 +135,11 @@ fn follow(store: Store, viewer: TokenId, filter: Filter, mut after: ChangeId) ->
 }
 
 /// A gap passes every filter, because nobody knows what is missing.
-fn frames(queries: &Queries, filter: &Filter, changes: &Changes) -> String {
+fn frames(queries: &Queries, filter: &EventFilter, changes: &Changes) -> String {
     let gap = changes.gap.map(|until| EventView::gap(until, now()));
-    let wanted = changes.items.iter().filter(|change| filter.passes(queries, change.subject));
+    let selected = changes.items.iter().filter(|change| filter.passes(queries, change.subject));
     gap.into_iter()
-        .chain(wanted.map(|change| queries.event_view(change)))
+        .chain(selected.map(|change| queries.event_view(change)))
         .map(|event| frame(&event))
         .collect()
 }
@@ -150,7 +155,7 @@ fn position(id: ChangeId) -> String {
 }
 
 #[derive(Default)]
-struct Filter {
+struct EventFilter {
     /// Split at the dot. None for all types.
     types: Option<Vec<(&'static str, &'static str)>>,
     repo: Option<RepoId>,
@@ -158,8 +163,8 @@ struct Filter {
     node: Option<NodeId>,
 }
 
-impl Filter {
-    async fn of(call: &Context<'_>) -> Result<Self, Problem> {
+impl EventFilter {
+    async fn from_request(call: &Context<'_>) -> Result<Self, Problem> {
         Ok(Self {
             types: call.request.param::<String>("types")?.map(|text| types(&text)).transpose()?,
             run: match call.request.param("run")? {
@@ -177,7 +182,7 @@ impl Filter {
             Changed::Job { job, attempt, node, .. } => (Some(job.run), None, (attempt > 0).then_some(node)),
             Changed::Node { node, .. } => (None, None, Some(node)),
         };
-        self.types.as_ref().is_none_or(|types| types.contains(&EventView::type_of(subject)))
+        self.types.as_ref().is_none_or(|types| types.contains(&EventView::type_parts(subject)))
             && (self.run.is_none() || self.run == run)
             && (self.node.is_none() || self.node == node)
             && (self.repo.is_none() || self.repo == repo.or_else(|| queries.run_repo(run?)))
@@ -193,10 +198,10 @@ fn node(call: &Context<'_>, text: &str) -> Result<NodeId, Problem> {
 /// Reads a list such as `run.finished,node`.
 fn types(text: &str) -> Result<Vec<(&'static str, &'static str)>, Problem> {
     let choices = [&["run", "job", "node"], EVENT_TYPES].concat();
-    let wanted = text.split(',').map(|name| choose("types", name.trim().trim_end_matches(".*"), &choices));
-    let wanted = wanted.collect::<Result<Vec<_>, _>>()?;
+    let selected = text.split(',').map(|name| choose("types", name.trim().trim_end_matches(".*"), &choices));
+    let selected = selected.collect::<Result<Vec<_>, _>>()?;
     let split = |name: &&'static str| {
-        name.split_once('.').filter(|(subject, _)| wanted.contains(name) || wanted.contains(subject))
+        name.split_once('.').filter(|(subject, _)| selected.contains(name) || selected.contains(subject))
     };
     Ok(EVENT_TYPES.iter().filter_map(split).collect())
 }
@@ -216,10 +221,10 @@ mod tests {
             items: vec![Change { id: id(8), at: Timestamp(1), subject }],
             next: id(8),
         };
-        for (wanted, expected) in
+        for (selected, expected) in
             [("node", "event:gap id:7-0 event:node.lost id:8-0"), ("run", "event:gap id:7-0")]
         {
-            let filter = Filter { types: Some(types(wanted).unwrap()), ..Filter::default() };
+            let filter = EventFilter { types: Some(types(selected).unwrap()), ..EventFilter::default() };
             let text = frames(&Queries::new(Default::default(), None), &filter, &changes);
             let lines: Vec<_> = text.split_whitespace().filter(|line| !line.starts_with("data:")).collect();
             assert_eq!(lines.join(" "), expected);

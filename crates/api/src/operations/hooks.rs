@@ -18,7 +18,7 @@ use crate::query::Queries;
 use crate::request::Request;
 use crate::services::Api;
 
-const DELIVERY: &str = "ID that the forge gave the webhook. Webhooks with the same id are accepted once.";
+const DELIVERY_ID: &str = "ID that the forge gave the webhook. Webhooks with the same id are accepted once.";
 
 const fn forge_header(name: &'static str, description: &'static str, example: &'static str) -> Parameter {
     text(description, "^[ -~]+$", example).named(name)
@@ -29,17 +29,17 @@ pub const WEBHOOKS: &str = "troupe_webhooks_total";
 
 /// Limits the memory used by webhook bodies being read. Anyone can make a node use this much, even without a
 /// secret.
-const ROOM: usize = 256 << 20;
+const MAX_BODY_MEMORY: usize = 256 << 20;
 
 /// Limits the memory used by webhook bodies being read.
 #[must_use]
-pub fn room() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(ROOM))
+pub fn hook_room() -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(MAX_BODY_MEMORY))
 }
 
 /// Limits the webhooks that are parsed at the same time. Each may take several times its size for a moment.
 #[must_use]
-pub fn readers() -> Arc<Semaphore> {
+pub fn hook_readers() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(4))
 }
 
@@ -51,7 +51,7 @@ impl forge::Headers for Headers<'_> {
     }
 }
 
-fn count(forge: &'static str, outcome: &'static str) {
+fn count_webhook(forge: &'static str, outcome: &'static str) {
     metrics::counter!(WEBHOOKS, "forge" => forge, "outcome" => outcome).increment(1);
 }
 
@@ -70,18 +70,18 @@ operation! {
     tag: "repositories",
     headers: [
         forge_header("X-GitHub-Event", "Type of the event in GitHub's terms.", "push"),
-        forge_header("X-GitHub-Delivery", DELIVERY, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-GitHub-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
         forge_header("X-Gitea-Event", "Type of the event in Gitea's terms.", "push"),
-        forge_header("X-Gitea-Delivery", DELIVERY, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Gitea-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
         forge_header("X-Forgejo-Event", "Type of the event in Forgejo's terms.", "push"),
-        forge_header("X-Forgejo-Delivery", DELIVERY, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Forgejo-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
         forge_header("X-Gogs-Event", "Type of the event in Gogs' terms.", "push"),
-        forge_header("X-Gogs-Delivery", DELIVERY, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Gogs-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
         forge_header("X-Gitlab-Event", "Type of the event in GitLab's terms.", "Push Hook"),
-        forge_header("Idempotency-Key", DELIVERY, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("Idempotency-Key", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
         forge_header("X-Event-Key", "Type of the event in Bitbucket's terms.", "repo:push"),
-        forge_header("X-Request-UUID", DELIVERY, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
-        forge_header("X-Request-Id", DELIVERY, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Request-UUID", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
+        forge_header("X-Request-Id", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
         forge_header(
             "webhook-id",
             "ID of the message, as defined by Standard Webhooks.",
@@ -103,32 +103,32 @@ operation! {
 }
 
 async fn receive_webhook(api: &Api, request: &mut Request) -> Result<Accepted, Problem> {
-    let name: RepoName = request.id("repo")?;
+    let name: RepoName = request.path_param("repo")?;
     let (limit, timeout) = (api.http.max_hook_bytes, api.http.body_timeout());
-    let (body, _held) =
+    let (body, _permit) =
         request.bytes_within(limit, timeout, &api.hook_room).await.inspect_err(|refused| {
             if refused.code == Code::Unavailable {
-                count("unknown", "no_room");
+                count_webhook("unknown", "no_room");
             }
         })?;
     let known = api.queries(None).find_repo(&name).map(|(id, record)| (id, record.clone()));
     // Answer every unsigned request the same way, so that it does not reveal which repositories exist.
     let secret = match &known {
-        Some((_, record)) => opened(api, record)?,
+        Some((_, record)) => webhook_secret(api, record)?,
         None => hex::encode(rand::random::<[u8; 32]>()),
     };
     let seconds = now().0 / 1000;
-    let (received, told) = read(api, std::mem::take(&mut request.headers), body, secret, seconds)
+    let (received, reported) = read(api, std::mem::take(&mut request.headers), body, secret, seconds)
         .await?
         .inspect_err(|why| {
             tracing::debug!(repository = %name, known = known.is_some(), %why, "rejected a webhook");
-            count("unknown", "rejected");
+            count_webhook("unknown", "rejected");
         })
         .map_err(rejected)?;
-    let Some((repo, record)) = known else { return Err(unsigned()) };
+    let Some((repo, record)) = known else { return Err(bad_signature()) };
     let forge = received.forge.as_str();
-    if !is_about(&received.repository, &record) {
-        count(forge, "wrong_repository");
+    if !is_for_repo(&received.repository, &record) {
+        count_webhook(forge, "wrong_repository");
         let about = &received.repository.name;
         let how = format!(
             "if the repository was renamed or moved, set its new URL: troupe repo add {name} URL --renamed"
@@ -136,9 +136,9 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<Accepted, P
         let detail = format!("the payload is for repository {about:?}, not {name}; {how}");
         return Err(Problem::new(Code::Forbidden, detail));
     }
-    let (wanted, reason) = wanted(api, repo, told).await?;
-    if wanted.is_empty() {
-        count(forge, "no_run");
+    let (deliveries, reason) = relevant_deliveries(api, repo, reported).await?;
+    if deliveries.is_empty() {
+        count_webhook(forge, "no_run");
         let answer = Accepted { delivery: None, duplicate: false, reason, more: Vec::new() };
         return Ok(answer);
     }
@@ -147,9 +147,9 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<Accepted, P
     // recognized by their keys.
     let mut ids = Vec::new();
     let mut duplicate = true;
-    for (place, delivery) in wanted.into_iter().enumerate() {
+    for (index, delivery) in deliveries.into_iter().enumerate() {
         // The ids are in the order of the webhook, even if all are made in the same millisecond.
-        let id = DeliveryId::from_parts(Timestamp(now().0 + place as u64), rand::random());
+        let id = DeliveryId::from_parts(Timestamp(now().0 + index as u64), rand::random());
         let (id, known) = accept(api, forge, repo, id, delivery).await?;
         ids.push(id);
         duplicate &= known;
@@ -168,55 +168,55 @@ async fn read(
 ) -> Result<Result<(Received, Deliveries), Rejected>, Problem> {
     let reader = Arc::clone(&api.hook_readers).acquire_owned().await;
     let read = tokio::task::spawn_blocking(move || {
-        // The thread keeps it, because it goes on when the client goes away.
+        // The thread holds the permit, because it keeps running after the client disconnects.
         let _reader = reader;
         let mut received = forge::receive(&Headers(&headers), &body, &secret, seconds)?;
-        let told = received.deliveries();
+        let reported = received.deliveries();
         received.json = Vec::new();
-        Ok((received, told))
+        Ok((received, reported))
     });
     read.await.map_err(|_| Problem::new(Code::Internal, "reading the webhook failed; see the node's log"))
 }
 
 /// Leaves out the events that no workflow listens for, without writing to the log: forges send every comment of
 /// busy repositories. Also returns why no run follows, or why none follows from a part of the webhook.
-async fn wanted(
+async fn relevant_deliveries(
     api: &Api,
     repo: RepoId,
-    told: Deliveries,
+    reported: Deliveries,
 ) -> Result<(Vec<Delivery>, Option<String>), Problem> {
-    let all = || told.all.iter().chain(&told.implied);
-    if all().any(|one| unheard(&api.queries(None), repo, one).is_some()) {
+    let all = || reported.all.iter().chain(&reported.implied);
+    if all().any(|one| ignore_reason(&api.queries(None), repo, one).is_some()) {
         // This node may not have applied the push that brought the workflow.
         api.store.linearizable().await?;
     }
     let queries = api.queries(None);
-    let reason = told.reason().or_else(|| {
-        let reasons = told.all.iter().map(|one| unheard(&queries, repo, one));
+    let reason = reported.reason().or_else(|| {
+        let reasons = reported.all.iter().map(|one| ignore_reason(&queries, repo, one));
         reasons.collect::<Option<Vec<_>>>()?.into_iter().next()
     });
-    let is_heard = |one: &Delivery| unheard(&queries, repo, one).is_none();
+    let has_listener = |one: &Delivery| ignore_reason(&queries, repo, one).is_none();
     // Almost every push to a new repository creates a ref, so a workflow must be known to listen for that.
-    let is_asked_for = |one: &Delivery| {
+    let is_subscribed = |one: &Delivery| {
         let (kind, action) = (one.event.kind, &one.action);
-        let is_known_to_be = || queries.listens(repo, kind, action) == Some(true);
-        is_heard(one) && (kind == EventKind::PullRequestTarget || is_known_to_be())
+        let has_known_listener = || queries.listens(repo, kind, action) == Some(true);
+        has_listener(one) && (kind == EventKind::PullRequestTarget || has_known_listener())
     };
-    let mut wanted: Vec<_> = told.all.into_iter().filter(is_heard).collect();
-    wanted.extend(told.implied.into_iter().filter(is_asked_for));
-    Ok((wanted, reason))
+    let mut deliveries: Vec<_> = reported.all.into_iter().filter(has_listener).collect();
+    deliveries.extend(reported.implied.into_iter().filter(is_subscribed));
+    Ok((deliveries, reason))
 }
 
 /// Why an event cannot start a run. None if it can, or if that is not known.
-fn unheard(queries: &Queries, repo: RepoId, delivery: &Delivery) -> Option<String> {
+fn ignore_reason(queries: &Queries, repo: RepoId, delivery: &Delivery) -> Option<String> {
     let (kind, action) = (delivery.event.kind, &*delivery.action);
     let name =
         if action.is_empty() { kind.as_str().to_owned() } else { format!("{} {action}", kind.as_str()) };
     if queries.release() < kind.since() {
         return Some(format!("{name} starts runs once all nodes have release {}", kind.since()));
     }
-    let is_unheard = kind.is_of_default_branch() && queries.listens(repo, kind, action) == Some(false);
-    is_unheard.then(|| format!("no workflow of the default branch runs for {name}"))
+    let lacks_listener = kind.is_of_default_branch() && queries.listens(repo, kind, action) == Some(false);
+    lacks_listener.then(|| format!("no workflow of the default branch runs for {name}"))
 }
 
 /// Commits one delivery. Returns its id and whether it was already accepted before.
@@ -227,8 +227,8 @@ async fn accept(
     id: DeliveryId,
     delivery: Delivery,
 ) -> Result<(String, bool), Problem> {
-    api.admit().inspect_err(|refused| {
-        count(forge, if refused.code == Code::NoSpace { "no_space" } else { "queue_full" });
+    api.admit_new_jobs().inspect_err(|refused| {
+        count_webhook(forge, if refused.code == Code::NoSpace { "no_space" } else { "queue_full" });
     })?;
     // The forge's digest covers event and body; keys are per repository.
     let mut digest = Sha256::new();
@@ -242,14 +242,14 @@ async fn accept(
         event: delivery.event.for_release(api.queries(None).release()),
         only_path: String::new(),
     };
-    let committed = api.store.propose(command).await.inspect_err(|_| count(forge, "unavailable"))?;
+    let committed = api.store.propose(command).await.inspect_err(|_| count_webhook(forge, "unavailable"))?;
     match committed.reply {
         Reply::Delivery { id, duplicate } => {
-            count(forge, if duplicate { "duplicate" } else { "accepted" });
+            count_webhook(forge, if duplicate { "duplicate" } else { "accepted" });
             Ok((id.to_string(), duplicate))
         }
         other => {
-            count(forge, "refused");
+            count_webhook(forge, "refused");
             Err(Problem::unexpected_reply(other))
         }
     }
@@ -257,16 +257,16 @@ async fn accept(
 
 /// Opens the repository's webhook secret. If that fails, strangers learn only that signatures cannot be
 /// checked.
-fn opened(api: &Api, record: &domain::Repo) -> Result<String, Problem> {
+fn webhook_secret(api: &Api, record: &domain::Repo) -> Result<String, Problem> {
     let name = record.name.as_str();
     api.vault.open(name, Purpose::Webhooks, &record.webhook_secret.0).map_err(|why| {
         tracing::warn!(repository = name, %why, "cannot open the webhook secret of a repository");
-        count("unknown", "sealed");
+        count_webhook("unknown", "sealed");
         Problem::new(Code::Unavailable, "this node cannot check signatures now; see its log")
     })
 }
 
-fn unsigned() -> Problem {
+fn bad_signature() -> Problem {
     let detail = "the signature is missing or wrong, or there is no repository with this name";
     Problem::new(Code::Unauthorized, detail)
 }
@@ -275,13 +275,15 @@ fn rejected(why: Rejected) -> Problem {
     let detail = why.to_string();
     match why {
         Rejected::UnknownForge => Problem::invalid("headers", detail),
-        Rejected::Unauthorized { .. } => unsigned(),
+        Rejected::Unauthorized { .. } => bad_signature(),
         Rejected::Malformed { .. } => Problem::invalid("body", detail),
     }
 }
 
 /// Whether the payload is for this repository: by its name here, or by the end of its clone URL's path. A
 /// payload that names no repository is for the one whose secret signed it.
-fn is_about(told: &forge::Repository, repo: &domain::Repo) -> bool {
-    told.name.is_empty() || repo.name.as_str() == told.name || told.is_cloned_from(&repo.clone_url)
+fn is_for_repo(reported: &forge::Repository, repo: &domain::Repo) -> bool {
+    reported.name.is_empty()
+        || repo.name.as_str() == reported.name
+        || reported.is_cloned_from(&repo.clone_url)
 }

@@ -29,9 +29,9 @@ operation! {
 }
 
 async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> {
-    let wanted = PageRequest::<JobId>::from_request(call.request)?;
+    let page = PageRequest::<JobId>::from_request(call.request)?;
     let filter = call.request.choice("state", &JOB_STATES)?;
-    Ok(call.queries().job_page(wanted, filter, now()))
+    Ok(call.queries().job_page(page, filter, now()))
 }
 
 operation! {
@@ -45,10 +45,10 @@ operation! {
 }
 
 async fn get_job(call: &Call<'_, GetJob>) -> Result<JobView, Problem> {
-    let key = call.path_job()?;
+    let id = call.path_job()?;
     let queries = call.queries();
-    let job = queries.job(key).ok_or_else(|| Problem::not_found("job", &key))?;
-    Ok(queries.job_viewer(now())(key, job))
+    let job = queries.job(id).ok_or_else(|| Problem::not_found("job", &id))?;
+    Ok(queries.job_viewer(now())(id, job))
 }
 
 operation! {

@@ -37,7 +37,7 @@ struct Query {
 
 impl Query {
     /// Leaves out the step, which depends on the job.
-    fn of(request: &Request) -> Result<Self, Problem> {
+    fn from_request(request: &Request) -> Result<Self, Problem> {
         let flag = |name| request.param::<bool>(name).map(Option::unwrap_or_default);
         let resumed = request.header("last-event-id").map(str::parse::<u64>).transpose();
         let resumed = resumed.map_err(|error| Problem::invalid("Last-Event-ID", error))?;
@@ -120,7 +120,7 @@ operation! {
 }
 
 async fn read_log(call: &Call<'_, ReadLog>) -> Result<Raw, Problem> {
-    let query = Query::of(call.request)?;
+    let query = Query::from_request(call.request)?;
     let attempt = call.path_attempt()?;
     let steps = Steps::new(&call.api.store, call.caller.token, attempt);
     let step = call.request.param::<String>("step")?.map(|wanted| steps.find(&wanted)).transpose()?;

@@ -27,7 +27,7 @@ operation! {
 
 /// The members as the leader knows them or, without a leader, as this node does.
 async fn list_members(call: &Call<'_, ListMembers>) -> Result<Page<MemberView>, Problem> {
-    let items = call.api.store.members().await.iter().map(MemberView::of).collect();
+    let items = call.api.store.members().await.iter().map(MemberView::from_member).collect();
     Ok(Page::complete(items))
 }
 
@@ -47,7 +47,7 @@ operation! {
 }
 
 async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, Problem> {
-    let member = find(call, call.request.captured.get("member")).await?;
+    let member = find(call, call.request.path_values.get("member")).await?;
     let storage = storage::at_risk(call, member.id).await?;
     call.api.store.on_behalf_of(&call.caller.bearer).remove_member(member.id).await?;
     Ok(MemberRemoved { removed: member.id.to_string(), name: member.name, storage })

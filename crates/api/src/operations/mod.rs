@@ -105,3 +105,19 @@ pub(crate) const ALL: &[&Declaration] = &[
     notifications::RemoveNotificationRule::DECLARATION,
     notifications::TestNotificationRule::DECLARATION,
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_are_filled_in_and_percent_encoded() {
+        let put = secrets::PutSecret {
+            repo: "a/b".into(),
+            secret: "{repo}".into(),
+            environment: Some("x y&".into()),
+        };
+        assert_eq!(put.path_and_query(), "/v1/repos/a%2Fb/secrets/%7Brepo%7D?environment=x%20y%26");
+        assert_eq!(run_list::ListRuns::default().path_and_query(), "/v1/runs");
+    }
+}

@@ -13,7 +13,7 @@ use crate::problem::Problem;
 use crate::query::Queries;
 
 /// Longest deadline for a drain, in seconds: 7 days.
-const MAX_DEADLINE: u32 = 604_800;
+const MAX_DEADLINE_SECONDS: u32 = 604_800;
 
 operation! {
     /// List the nodes
@@ -44,10 +44,10 @@ operation! {
 }
 
 async fn get_node(call: &Call<'_, GetNode>) -> Result<NodeView, Problem> {
-    let key = call.path_node()?;
+    let id = call.path_node()?;
     let queries = call.queries();
-    let node = queries.node(key).ok_or_else(|| Problem::not_found("node", &key))?;
-    Ok(queries.node_view(key, node, call.api.health.conditions().get(&key)))
+    let node = queries.node(id).ok_or_else(|| Problem::not_found("node", &id))?;
+    Ok(queries.node_view(id, node, call.api.health.conditions().get(&id)))
 }
 
 operation! {
@@ -67,21 +67,21 @@ operation! {
 
 async fn drain_node(call: &mut Call<'_, DrainNode>) -> Result<Drain, Problem> {
     let node = call.path_node()?;
-    let asked = call.body().await?;
-    let until = match asked.deadline_seconds {
+    let setting = call.body().await?;
+    let until = match setting.deadline_seconds {
         // Use the cluster's time, so that the deadline has already passed on every node that applies this.
         Some(0) => Some(call.queries().cluster_time()),
-        Some(seconds) if seconds > MAX_DEADLINE => {
+        Some(seconds) if seconds > MAX_DEADLINE_SECONDS => {
             return Err(Problem::invalid(
                 "deadline_seconds",
-                format!("{seconds} is out of range, expected 0 to {MAX_DEADLINE}"),
+                format!("{seconds} is out of range, expected 0 to {MAX_DEADLINE_SECONDS}"),
             ));
         }
         Some(seconds) => Some(now().plus_millis(u64::from(seconds) * 1000)),
         None => None,
     };
-    call.commit(Command::SetDrain { node, drain: asked.drain, until, life: None }).await?;
-    Ok(asked)
+    call.commit(Command::SetDrain { node, drain: setting.drain, until, life: None }).await?;
+    Ok(setting)
 }
 
 operation! {
@@ -115,9 +115,9 @@ operation! {
 
 async fn get_cluster(call: &Call<'_, GetCluster>) -> Result<ClusterView, Problem> {
     let view = call.api.store.view().current();
-    let (status, is_led) = (call.api.store.status(), call.api.store.live_leader().is_some());
+    let (status, has_leader) = (call.api.store.status(), call.api.store.live_leader().is_some());
     Ok(Queries::new(Arc::clone(&view.state), Some(call.caller.token))
-        .cluster_view(view.index, &status, is_led))
+        .cluster_view(view.index, &status, has_leader))
 }
 
 operation! {

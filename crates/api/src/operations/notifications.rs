@@ -27,7 +27,7 @@ async fn list_notification_rules(call: &Call<'_, ListNotificationRules>) -> Resu
 
 /// The name in the path, and the target of the rule if it exists, even if another node has just stored it.
 async fn find(call: &Context<'_>) -> Result<(Arc<str>, Option<Target>), Problem> {
-    let name: Arc<str> = call.request.captured.get("name").into();
+    let name: Arc<str> = call.request.path_values.get("name").into();
     call.api.store.linearizable().await?;
     let target = call.queries().rule(&name).map(|rule| rule.target.clone());
     Ok((name, target))
@@ -48,20 +48,19 @@ operation! {
 }
 
 async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Result<RulePut, Problem> {
-    let wanted = call.body().await?;
+    let input = call.body().await?;
     let (name, before) = find(call).await?;
     let existed = before.is_some();
-    if wanted.url.is_some() {
+    if input.url.is_some() {
         call.api.may_seal()?;
     }
-    let (target, secret) = target(&call.api.notify, &name, &wanted, before)?;
-    let repos =
-        wanted.repos.iter().map(|name| name.parse().map_err(|error| Problem::invalid("repos", error)));
-    let is_on = |when| wanted.on.as_ref().is_none_or(|on| on.contains(&when));
+    let (target, secret) = target(&call.api.notify, &name, &input, before)?;
+    let repos = input.repos.iter().map(|name| name.parse().map_err(|error| Problem::invalid("repos", error)));
+    let is_on = |when| input.on.as_ref().is_none_or(|on| on.contains(&when));
     let rule = Rule {
         repos: repos.collect::<Result<_, _>>()?,
-        branches: wanted.branches,
-        pull_requests: wanted.pull_requests,
+        branches: input.branches,
+        pull_requests: input.pull_requests,
         on_failure: is_on(NotifyOn::Failure),
         on_recovery: is_on(NotifyOn::Recovery),
         target,
@@ -74,10 +73,10 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
 fn target(
     settings: &notify::Settings,
     name: &str,
-    wanted: &PutRule,
+    input: &PutRule,
     before: Option<Target>,
 ) -> Result<(Target, Option<String>), Problem> {
-    match (&wanted.url, &wanted.secret, &wanted.mail[..]) {
+    match (&input.url, &input.secret, &input.mail[..]) {
         (None, _, []) => Err(Problem::invalid("url", "give a URL for webhooks, or addresses in `mail`")),
         (Some(_), _, [_, ..]) => {
             Err(Problem::invalid("mail", "cannot be combined with url; add a rule for each"))
@@ -115,7 +114,7 @@ operation! {
 }
 
 async fn remove_notification_rule(call: &Call<'_, RemoveNotificationRule>) -> Result<RuleRemoved, Problem> {
-    let name = call.request.captured.get("name");
+    let name = call.request.path_values.get("name");
     call.commit(RemoveRule { name: name.into() }.into()).await?;
     Ok(RuleRemoved { removed: name.to_owned() })
 }

@@ -42,11 +42,12 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PolicyP
     if !body.bytes.trim_ascii_start().starts_with(b"{") {
         return Err(Problem::invalid("body", "expected a JSON object"));
     }
-    let wanted = body.parse()?;
-    let policy = Arc::new(wanted.checked().map_err(|why| Problem::invalid("policy", why))?);
+    let input = body.parse()?;
+    let policy = Arc::new(input.checked().map_err(|why| Problem::invalid("policy", why))?);
     let command = PutPolicy { policy: Arc::clone(&policy) };
     let warn = move |queries: &Queries| {
-        [unmatched(queries, &policy), too_large(queries, &policy), zero_limits(&policy)].concat()
+        [unmatched_names(queries, &policy), oversized_machines(queries, &policy), zero_limits(&policy)]
+            .concat()
     };
     let warnings = call.queries().scan(warn).await?;
     call.commit(command.into()).await?;
@@ -54,7 +55,7 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PolicyP
 }
 
 /// Finds names that may be misspelled. They are allowed, because repositories and nodes may come later.
-fn unmatched(queries: &Queries, policy: &Policy) -> Vec<String> {
+fn unmatched_names(queries: &Queries, policy: &Policy) -> Vec<String> {
     let repos: BTreeSet<_> = queries.repo_names().map(|(name, _)| name.as_str()).collect();
     let labels: BTreeSet<_> = queries.nodes().flat_map(|(_, node)| node.labels.iter()).collect();
     let pools: BTreeSet<_> = queries.nodes().map(|(id, _)| &queries.node_traits(*id).pool).collect();
@@ -81,7 +82,7 @@ fn unmatched(queries: &Queries, policy: &Policy) -> Vec<String> {
 }
 
 /// Finds sizes whose jobs would wait for a larger node.
-fn too_large(queries: &Queries, policy: &Policy) -> Vec<String> {
+fn oversized_machines(queries: &Queries, policy: &Policy) -> Vec<String> {
     let fits = |machine: &Machine| {
         let mut all = queries.nodes().map(|(_, node)| node.capacity.resources);
         all.any(|has| {

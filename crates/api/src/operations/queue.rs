@@ -47,7 +47,7 @@ async fn explain_job(call: &Call<'_, ExplainJob>) -> Result<WhyView, Problem> {
     if call.queries().job(id).is_none() {
         call.api.store.linearizable().await?;
     }
-    let why = call.api.why(&call.queries(), id).await?;
+    let why = call.api.explain_job(&call.queries(), id).await?;
     why.ok_or_else(|| Problem::not_found("job", &id))
 }
 
@@ -88,6 +88,6 @@ fn check_accepted(
     if job.requirements.is_some() && queries.release() < Release::SECOND {
         return Err(ProposeError::NotYet { needed: Release::SECOND, release: queries.release() }.into());
     }
-    call.api.admit()?;
+    call.api.admit_new_jobs()?;
     queries.check_open_limits(repo, 1)
 }

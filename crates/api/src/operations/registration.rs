@@ -1,7 +1,9 @@
 //! Checks the registration of a repository, seals its secrets, and fills in omitted fields from the existing
 //! one.
 
-use domain::{Access, is_same_source, Checks, CloneAs, Release, Repo, RepoName, Sealed, StatusApi, TrustSettings};
+use domain::{
+    Access, Checks, CloneAs, Release, Repo, RepoName, Sealed, StatusApi, TrustSettings, is_same_source,
+};
 use git::CloneUrl;
 use secrets::{NoKey, Purpose};
 
@@ -27,15 +29,15 @@ pub(super) struct CheckedRegistration {
 }
 
 /// Combines the request with the existing registration, if there is one.
-pub(super) fn of(
+pub(super) fn merge(
     api: &Api,
     name: &RepoName,
-    wanted: PutRepo,
+    input: PutRepo,
     before: Option<&Repo>,
 ) -> Result<CheckedRegistration, Problem> {
-    let url = CloneUrl::parse(&wanted.clone_url).map_err(|error| Problem::invalid("clone_url", error))?;
+    let url = CloneUrl::parse(&input.clone_url).map_err(|error| Problem::invalid("clone_url", error))?;
     let seal = |purpose: Purpose<'_>, text: &str| seal(api, name.as_str(), purpose, text);
-    let webhook_secret = match (&wanted.webhook_secret, before) {
+    let webhook_secret = match (&input.webhook_secret, before) {
         (Some(secret), _) => {
             let bytes = secret.len();
             if !(8..=256).contains(&bytes) {
@@ -49,38 +51,38 @@ pub(super) fn of(
             return Err(Problem::invalid("webhook_secret", "required for a new repository"));
         }
     };
-    let clone = clone_as(&url, &wanted, before, &seal)?;
-    let status = match wanted.statuses.clone() {
+    let clone = clone_credential(&url, &input, before, &seal)?;
+    let status = match input.statuses.clone() {
         None => before.and_then(|repo| repo.access.status.clone()),
         Some(None) => None,
-        Some(Some(wanted)) => {
-            Some(status_api(wanted, before.and_then(|repo| repo.access.status.as_ref()), &seal)?)
+        Some(Some(input)) => {
+            Some(status_api(input, before.and_then(|repo| repo.access.status.as_ref()), &seal)?)
         }
     };
     // Other people may push to another repository.
-    let same = before.filter(|repo| wanted.renamed || is_same_source(&repo.clone_url, &wanted.clone_url));
-    let approve_forks = wanted.approve_forks.or(same.map(|repo| repo.approve_forks)).unwrap_or(true);
-    let docker = wanted.docker.or(same.map(|repo| *repo.docker)).unwrap_or(false);
+    let same = before.filter(|repo| input.renamed || is_same_source(&repo.clone_url, &input.clone_url));
+    let approve_forks = input.approve_forks.or(same.map(|repo| repo.approve_forks)).unwrap_or(true);
+    let docker = input.docker.or(same.map(|repo| *repo.docker)).unwrap_or(false);
     let names_users =
-        wanted.shares_actions_with.as_ref().is_some_and(|users| !users.is_empty()).then_some(true);
+        input.shares_actions_with.as_ref().is_some_and(|users| !users.is_empty()).then_some(true);
     let shares_actions =
-        wanted.shares_actions.or(names_users).or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
-    let public_badges = wanted.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
+        input.shares_actions.or(names_users).or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
+    let public_badges = input.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
     let is_third = api.queries(None).release() >= Release::THIRD;
     let new = Checks { builds_merge: is_third, shares_status_names: is_third, has_job_statuses: false };
     let known = before.map_or(new, |repo| *repo.checks);
     let checks = Checks {
-        builds_merge: wanted.builds_merge.unwrap_or(known.builds_merge),
-        shares_status_names: wanted.shares_status_names.unwrap_or(known.shares_status_names),
-        has_job_statuses: wanted.job_statuses.unwrap_or(known.has_job_statuses),
+        builds_merge: input.builds_merge.unwrap_or(known.builds_merge),
+        shares_status_names: input.shares_status_names.unwrap_or(known.shares_status_names),
+        has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
     };
-    let mut trust = same.map_or_else(|| strict(is_third), |repo| (*repo.trust).clone());
+    let mut trust = same.map_or_else(|| strict_trust(is_third), |repo| (*repo.trust).clone());
     if is_third && shares_actions && !same.is_some_and(|repo| *repo.shares_actions) {
         let owner = name.as_str().rsplit_once('/').map(|(owner, _)| format!("{owner}/*"));
         trust.action_users.get_or_insert_with(|| owner.into_iter().collect());
     }
     Ok(CheckedRegistration {
-        trust: changed_trust(trust, &wanted, &url)?,
+        trust: merge_trust(trust, &input, &url)?,
         clone_url: url.redacted(),
         webhook_secret,
         access: Access { clone, status },
@@ -93,7 +95,7 @@ pub(super) fn of(
 }
 
 /// The settings of a new repository. Earlier releases cannot read them.
-fn strict(is_third: bool) -> TrustSettings {
+fn strict_trust(is_third: bool) -> TrustSettings {
     TrustSettings {
         submodules: is_third.then(Vec::new),
         separates_volumes: is_third,
@@ -101,9 +103,9 @@ fn strict(is_third: bool) -> TrustSettings {
     }
 }
 
-fn changed_trust(known: TrustSettings, wanted: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
+fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
     // People copy what `.gitmodules` has.
-    let path_of = |text: &String| match url.submodule(text) {
+    let submodule_path = |text: &String| match url.submodule(text) {
         Some(other) if other.is_beside(url) => Ok(other.repository()),
         Some(other) => {
             let why = format!("{} is on another server, which never gets the credentials", other.redacted());
@@ -111,14 +113,15 @@ fn changed_trust(known: TrustSettings, wanted: &PutRepo, url: &CloneUrl) -> Resu
         }
         None => Ok(text.trim_matches('/').trim_end_matches(".git").to_lowercase()),
     };
-    let submodules = wanted.submodules.as_ref().map(|all| all.iter().map(path_of).collect()).transpose()?;
+    let submodules =
+        input.submodules.as_ref().map(|all| all.iter().map(submodule_path).collect()).transpose()?;
     Ok(TrustSettings {
-        protected_refs: wanted.protected_refs.clone().unwrap_or(known.protected_refs),
+        protected_refs: input.protected_refs.clone().unwrap_or(known.protected_refs),
         submodules: submodules.or(known.submodules),
-        action_users: wanted.shares_actions_with.clone().or(known.action_users),
-        separates_volumes: wanted.separate_volumes.unwrap_or(known.separates_volumes),
-        forge_id: wanted.forge_id.or(known.forge_id),
-        forge_owner_id: wanted.forge_owner_id.or(known.forge_owner_id),
+        action_users: input.shares_actions_with.clone().or(known.action_users),
+        separates_volumes: input.separate_volumes.unwrap_or(known.separates_volumes),
+        forge_id: input.forge_id.or(known.forge_id),
+        forge_owner_id: input.forge_owner_id.or(known.forge_owner_id),
     })
 }
 
@@ -131,14 +134,14 @@ pub(super) fn seal(api: &Api, repo: &str, purpose: Purpose<'_>, text: &str) -> R
 
 type Seal<'a> = &'a dyn Fn(Purpose<'_>, &str) -> Result<Sealed, Problem>;
 
-fn clone_as(
+fn clone_credential(
     url: &CloneUrl,
-    wanted: &PutRepo,
+    input: &PutRepo,
     before: Option<&Repo>,
     seal: Seal<'_>,
 ) -> Result<CloneAs, Problem> {
     let written = url.written_token();
-    let token = match (&wanted.token, &written) {
+    let token = match (&input.token, &written) {
         (Some(Some(_)), Some(_)) => {
             return Err(Problem::invalid(
                 "token",
@@ -148,7 +151,7 @@ fn clone_as(
         (Some(Some(token)), None) => Some(token),
         (_, written) => written.as_ref(),
     };
-    let key = wanted.ssh_key.as_ref().and_then(Option::as_ref);
+    let key = input.ssh_key.as_ref().and_then(Option::as_ref);
     match (token, key) {
         (Some(_), Some(_)) => {
             Err(Problem::invalid("ssh_key", "there is also a token; give only one of them"))
@@ -167,17 +170,17 @@ fn clone_as(
                 .map_err(|error| Problem::invalid("ssh_key", format!("the clone URL: {error}")))?;
             Ok(CloneAs::Key(seal(Purpose::Fetching, key)?))
         }
-        (None, None) => kept(url, wanted, before),
+        (None, None) => existing_credential(url, input, before),
     }
 }
 
 /// Keeps the existing credential, unless the request removes it. It must only be sent to the server that it
 /// was given for.
-fn kept(url: &CloneUrl, wanted: &PutRepo, before: Option<&Repo>) -> Result<CloneAs, Problem> {
+fn existing_credential(url: &CloneUrl, input: &PutRepo, before: Option<&Repo>) -> Result<CloneAs, Problem> {
     let Some(repo) = before else { return Ok(CloneAs::Nobody) };
     let field = match &repo.access.clone {
-        CloneAs::Token(_) if wanted.token.is_none() => "token",
-        CloneAs::Key(_) if wanted.ssh_key.is_none() => "ssh_key",
+        CloneAs::Token(_) if input.token.is_none() => "token",
+        CloneAs::Key(_) if input.ssh_key.is_none() => "ssh_key",
         _ => return Ok(CloneAs::Nobody),
     };
     let same = CloneUrl::parse(&repo.clone_url).is_ok_and(|old| old.is_beside(url));
@@ -188,8 +191,8 @@ fn kept(url: &CloneUrl, wanted: &PutRepo, before: Option<&Repo>) -> Result<Clone
     Ok(repo.access.clone.clone())
 }
 
-fn status_api(wanted: PutStatuses, before: Option<&StatusApi>, seal: Seal<'_>) -> Result<StatusApi, Problem> {
-    let PutStatuses { forge, api_url, token } = wanted;
+fn status_api(input: PutStatuses, before: Option<&StatusApi>, seal: Seal<'_>) -> Result<StatusApi, Problem> {
+    let PutStatuses { forge, api_url, token } = input;
     if !STATUS_FORGES.contains(&forge.as_str()) {
         let why = format!("expected one of {}", STATUS_FORGES.join(", "));
         return Err(Problem::invalid("statuses.forge", why));
@@ -220,8 +223,8 @@ fn status_api(wanted: PutStatuses, before: Option<&StatusApi>, seal: Seal<'_>) -
 }
 
 fn check_token(field: &'static str, token: &str) -> Result<(), Problem> {
-    let fine = |c: char| !c.is_control() && !c.is_whitespace();
-    if !(1..=MAX_TOKEN_BYTES).contains(&token.len()) || !token.chars().all(fine) {
+    let is_allowed = |c: char| !c.is_control() && !c.is_whitespace();
+    if !(1..=MAX_TOKEN_BYTES).contains(&token.len()) || !token.chars().all(is_allowed) {
         let why = format!("expected 1 to {MAX_TOKEN_BYTES} bytes without spaces or control characters");
         return Err(Problem::invalid(field, why));
     }

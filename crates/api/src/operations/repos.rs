@@ -16,7 +16,7 @@ use crate::dto::{RepoPut, RepoRemoved, RepoView, WorkflowView};
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
 
-const RELEASE_WITHIN: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 operation! {
     /// List repositories by name, without secrets and credentials
@@ -29,13 +29,13 @@ operation! {
 }
 
 async fn list_repos(call: &Call<'_, ListRepos>) -> Result<Page<RepoView>, Problem> {
-    let wanted = PageRequest::<RepoName>::from_request(call.request)?;
+    let input = PageRequest::<RepoName>::from_request(call.request)?;
     let queries = call.queries();
     let entries = queries
         .repo_names()
-        .filter(|(name, _)| wanted.cursor.as_ref().is_none_or(|cursor| *name > cursor))
-        .filter_map(|(name, id)| Some((name, RepoView::of(*id, queries.repo(*id)?))));
-    Ok(Page::take(wanted.limit, entries))
+        .filter(|(name, _)| input.cursor.as_ref().is_none_or(|cursor| *name > cursor))
+        .filter_map(|(name, id)| Some((name, RepoView::from_repo(*id, queries.repo(*id)?))));
+    Ok(Page::take(input.limit, entries))
 }
 
 operation! {
@@ -49,7 +49,7 @@ operation! {
 }
 
 async fn get_repo(call: &Call<'_, GetRepo>) -> Result<RepoView, Problem> {
-    call.queries().repo_view(&call.request.id("repo")?)
+    call.queries().repo_view(&call.request.path_param("repo")?)
 }
 
 operation! {
@@ -68,8 +68,11 @@ operation! {
 async fn list_workflows(call: &Call<'_, ListWorkflows>) -> Result<Page<WorkflowView>, Problem> {
     let repo = call.path_repo()?;
     let triggers = call.queries().triggers(repo).cloned().unwrap_or_default();
-    let items =
-        triggers.workflows.iter().map(|one| WorkflowView::of(one, &triggers.schedules, now())).collect();
+    let items = triggers
+        .workflows
+        .iter()
+        .map(|one| WorkflowView::from_summary(one, &triggers.schedules, now()))
+        .collect();
     Ok(Page::complete(items))
 }
 
@@ -88,49 +91,50 @@ operation! {
 }
 
 async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<RepoPut, Problem> {
-    let name: RepoName = call.request.id("repo")?;
-    let wanted = call.body().await?;
-    check_labels(wanted.labels.as_deref().unwrap_or_default())
+    let name: RepoName = call.request.path_param("repo")?;
+    let input = call.body().await?;
+    check_labels(input.labels.as_deref().unwrap_or_default())
         .map_err(|why| Problem::invalid("labels", why))?;
     // Omitted fields keep their current values, even if another node changed them last. If the repository is
     // changed in the meantime, the command is refused.
     call.api.store.linearizable().await?;
     await_first_release(call).await;
     let (old_id, before) = call.queries().find_repo(&name).map(|(id, repo)| (id, repo.clone())).unzip();
-    if wanted.renamed && before.is_none() {
+    if input.renamed && before.is_none() {
         return Err(Problem::invalid(
             "renamed",
             format!("there is no repository {name}; give its present name in Troupe"),
         ));
     }
-    let renamed = wanted.renamed.into();
-    let had = secret_names(call, &name);
-    let labels = match (&wanted.labels, &before) {
+    let renamed = input.renamed.into();
+    let old_secrets = secret_names(call, &name);
+    let labels = match (&input.labels, &before) {
         (Some(labels), _) => labels.iter().cloned().collect(),
         (None, Some(before)) => before.labels.clone(),
         (None, None) => Labels::default(),
     };
-    let facts = registration::of(call.api, &name, wanted, before.as_ref())?;
+    let registration = registration::merge(call.api, &name, input, before.as_ref())?;
     let command = Command::PutRepo {
         id: RepoId::from_parts(now(), rand::random()),
         name: name.clone(),
-        clone_url: facts.clone_url,
-        webhook_secret: facts.webhook_secret,
+        clone_url: registration.clone_url,
+        webhook_secret: registration.webhook_secret,
         labels,
-        access: facts.access,
-        approve_forks: facts.approve_forks,
-        docker: facts.docker.into(),
-        shares_actions: facts.shares_actions.into(),
-        public_badges: facts.public_badges.into(),
-        checks: facts.checks.into(),
-        trust: facts.trust.into(),
+        access: registration.access,
+        approve_forks: registration.approve_forks,
+        docker: registration.docker.into(),
+        shares_actions: registration.shares_actions.into(),
+        public_badges: registration.public_badges.into(),
+        checks: registration.checks.into(),
+        trust: registration.trust.into(),
         renamed,
         over: before.map(|repo| repo.version),
     };
     match call.change(command).await? {
         Reply::Repo { id, existed } => {
-            let has = secret_names(call, &name);
-            let dropped_secrets = had.into_iter().filter(|secret| !has.contains(secret)).collect();
+            let new_secrets = secret_names(call, &name);
+            let dropped_secrets =
+                old_secrets.into_iter().filter(|secret| !new_secrets.contains(secret)).collect();
             let replaced = old_id.is_some_and(|old| old != id);
             Ok(RepoPut { name: name.to_string(), existed, dropped_secrets, replaced })
         }
@@ -147,7 +151,7 @@ async fn await_first_release(call: &Context<'_>) {
         queries.release() == Release::FIRST && queries.nodes().all(|(_, node)| is_current(node))
     };
     let mut applied = call.api.store.applied();
-    if tokio::time::timeout(RELEASE_WITHIN, applied.wait_for(|_| !is_about_to_agree())).await.is_err() {
+    if tokio::time::timeout(RELEASE_TIMEOUT, applied.wait_for(|_| !is_about_to_agree())).await.is_err() {
         tracing::warn!("registering a repository before the cluster has agreed on its release");
     }
 }
@@ -175,7 +179,7 @@ operation! {
 }
 
 async fn remove_repo(call: &Call<'_, RemoveRepo>) -> Result<RepoRemoved, Problem> {
-    let name: RepoName = call.request.id("repo")?;
+    let name: RepoName = call.request.path_param("repo")?;
     let repo = call.queries().resolve_repo(&name)?;
     call.commit(Command::RemoveRepo { id: repo }).await?;
     Ok(RepoRemoved { removed: name.to_string() })

@@ -17,7 +17,7 @@ use crate::request::Request;
 /// Runs to examine before other tasks get a turn.
 const RUNS_PER_TURN: usize = 512;
 /// Limit for the words of a search. Each is looked for in every run.
-const MAX_WORDS: usize = 20;
+const MAX_SEARCH_WORDS: usize = 20;
 
 operation! {
     /// List runs, newest first, without their jobs
@@ -66,7 +66,7 @@ operation! {
 async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> {
     let PageRequest { limit, cursor } = PageRequest::<RunId>::from_request(call.request)?;
     let queries = call.queries();
-    let filter = Filter::of(&queries, call.request)?;
+    let filter = RunFilter::from_request(&queries, call.request)?;
     let id = prefix(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
     let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));
     let id = numbered.and_then(|key| queries.find_run(key)).map_or(id, |run| run.to_string());
@@ -92,7 +92,7 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
 }
 
 /// What a run must match. Empty texts and lists match every run.
-struct Filter {
+struct RunFilter {
     /// `Some(None)` for a repository that is not registered.
     repo: Option<Option<RepoId>>,
     outcome: Option<&'static str>,
@@ -106,15 +106,15 @@ struct Filter {
     words: Vec<String>,
 }
 
-impl Filter {
-    fn of(queries: &Queries, request: &Request) -> Result<Self, Problem> {
+impl RunFilter {
+    fn from_request(queries: &Queries, request: &Request) -> Result<Self, Problem> {
         let text =
             |name| request.param::<String>(name).map(|text| text.unwrap_or_default().trim().to_owned());
         let words: Vec<_> = text("search")?.split_whitespace().map(str::to_lowercase).collect();
-        if words.len() > MAX_WORDS {
+        if words.len() > MAX_SEARCH_WORDS {
             return Err(Problem::invalid(
                 "search",
-                format!("{} words, expected at most {MAX_WORDS}", words.len()),
+                format!("{} words, expected at most {MAX_SEARCH_WORDS}", words.len()),
             ));
         }
         Ok(Self {

@@ -64,11 +64,11 @@ operation! {
 async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<RunMade, Problem> {
     let body = call.unparsed_body().await?;
     let key = call.request.idempotency_key(call.caller.token)?;
-    let wanted = body.parse()?;
-    call.api.has_room()?;
+    let input = body.parse()?;
+    call.api.check_disk_space()?;
     // The image is only a hint for the planner, and must not make the submit wait for an upgrade.
-    let image = workflow::image_hint(&wanted.image).filter(|_| call.queries().release() >= Release::SECOND);
-    let mut run = new_run(wanted)?;
+    let image = workflow::image_hint(&input.image).filter(|_| call.queries().release() >= Release::SECOND);
+    let mut run = new_run(input)?;
     run.jobs[0].image = image.into();
     let command = Command::SubmitRun {
         key,
@@ -77,10 +77,10 @@ async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<RunMade, Problem> 
         run,
         max_open_jobs: call.api.max_open_jobs(),
     };
-    made(call.propose(command).await?)
+    created_run(call.propose(command).await?)
 }
 
-fn made(reply: Reply) -> Result<RunMade, Problem> {
+fn created_run(reply: Reply) -> Result<RunMade, Problem> {
     match reply {
         Reply::Run { id, number, duplicate } => Ok(RunMade { id: id.to_string(), number, duplicate }),
         other => Err(Problem::unexpected_reply(other)),
@@ -88,21 +88,21 @@ fn made(reply: Reply) -> Result<RunMade, Problem> {
 }
 
 /// Checks a submit and converts it to a run of one job, with a new id.
-pub fn new_run(wanted: Submit) -> Result<NewRun, Problem> {
-    check(&wanted)?;
-    let requirements = wanted.requirements()?.stored();
-    let name = if wanted.name.is_empty() { "ad hoc".to_owned() } else { wanted.name };
+pub fn new_run(input: Submit) -> Result<NewRun, Problem> {
+    check_submit(&input)?;
+    let requirements = input.requirements()?.stored();
+    let name = if input.name.is_empty() { "ad hoc".to_owned() } else { input.name };
     let step = StepSpec {
         name: "script".to_owned(),
-        action: Action::Run { script: wanted.script, shell: String::new(), working_directory: String::new() },
+        action: Action::Run { script: input.script, shell: String::new(), working_directory: String::new() },
         ..StepSpec::default()
     };
     let spec = JobSpec {
-        container: Container { image: wanted.image, ..Container::default() },
-        env: wanted.env.into_iter().collect(),
-        timeout_seconds: wanted.timeout_seconds,
+        container: Container { image: input.image, ..Container::default() },
+        env: input.env.into_iter().collect(),
+        timeout_seconds: input.timeout_seconds,
         steps: vec![step],
-        artifacts: wanted.artifacts,
+        artifacts: input.artifacts,
         ..JobSpec::default()
     };
     let bytes = codec::encode(&spec).map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
@@ -113,9 +113,9 @@ pub fn new_run(wanted: Submit) -> Result<NewRun, Problem> {
     }
     let job = NewJob {
         name: name.clone(),
-        labels: wanted.labels.into_iter().collect(),
-        resources: Resources { cpu_millis: wanted.cpu_millis, memory_mib: wanted.memory_mib },
-        priority: wanted.priority,
+        labels: input.labels.into_iter().collect(),
+        resources: Resources { cpu_millis: input.cpu_millis, memory_mib: input.memory_mib },
+        priority: input.priority,
         requirements,
         ..NewJob::named("job")
     };
@@ -134,42 +134,42 @@ pub fn new_run(wanted: Submit) -> Result<NewRun, Problem> {
     })
 }
 
-fn check(wanted: &Submit) -> Result<(), Problem> {
+fn check_submit(input: &Submit) -> Result<(), Problem> {
     let fail = |field: &str, why: &str| Err(Problem::invalid(field, why));
-    if wanted.script.trim().is_empty() {
+    if input.script.trim().is_empty() {
         return fail("script", "must not be empty");
     }
-    if !(-MAX_PRIORITY..=MAX_PRIORITY).contains(&wanted.priority) {
+    if !(-MAX_PRIORITY..=MAX_PRIORITY).contains(&input.priority) {
         return fail("priority", "expected -100 to 100");
     }
-    if !(1..=MAX_TIMEOUT_SECONDS).contains(&wanted.timeout_seconds) {
+    if !(1..=MAX_TIMEOUT_SECONDS).contains(&input.timeout_seconds) {
         return fail("timeout_seconds", "expected 1 to 604800 (7 days)");
     }
-    if !(MIN_CPU_MILLIS..=MAX_CPU_MILLIS).contains(&wanted.cpu_millis) {
+    if !(MIN_CPU_MILLIS..=MAX_CPU_MILLIS).contains(&input.cpu_millis) {
         return fail("cpu_millis", "expected 100 to 256000");
     }
-    if !(MIN_MEMORY_MIB..=MAX_MEMORY_MIB).contains(&wanted.memory_mib) {
+    if !(MIN_MEMORY_MIB..=MAX_MEMORY_MIB).contains(&input.memory_mib) {
         return fail("memory_mib", "expected 16 to 4194304 (4 TiB)");
     }
-    if wanted.name.len() > MAX_NAME_BYTES || wanted.name.contains(char::is_control) {
+    if input.name.len() > MAX_NAME_BYTES || input.name.contains(char::is_control) {
         return fail("name", "expected at most 200 bytes without control characters");
     }
-    if wanted.image.len() > MAX_IMAGE_BYTES
-        || wanted.image.starts_with('-')
-        || wanted.image.contains(char::is_whitespace)
+    if input.image.len() > MAX_IMAGE_BYTES
+        || input.image.starts_with('-')
+        || input.image.contains(char::is_whitespace)
     {
         return fail("image", "expected at most 512 bytes without spaces or a leading -");
     }
-    if wanted
+    if input
         .env
         .iter()
         .any(|(key, value)| key.is_empty() || key.contains(['=', '\0']) || value.contains('\0'))
     {
         return fail("env", "names must not be empty or contain =, and nothing may contain NUL");
     }
-    workflow::check_artifacts(&wanted.artifacts).map_err(|why| Problem::invalid("artifacts", why))?;
-    storage::artifacts::check(&wanted.artifacts).map_err(|error| Problem::invalid("artifacts", error))?;
-    check_labels(&wanted.labels).map_err(|why| Problem::invalid("labels", why))
+    workflow::check_artifacts(&input.artifacts).map_err(|why| Problem::invalid("artifacts", why))?;
+    storage::artifacts::check(&input.artifacts).map_err(|error| Problem::invalid("artifacts", error))?;
+    check_labels(&input.labels).map_err(|why| Problem::invalid("labels", why))
 }
 
 operation! {
@@ -274,13 +274,13 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<RunMade, Problem> {
     let of = call.path_run().await?;
     let key = call.request.idempotency_key(call.caller.token)?;
     let (scope, sender) = (rerun_scope(call, of)?, call.caller.sender());
-    call.api.admit()?;
+    call.api.admit_new_jobs()?;
     let id = RunId::from_parts(now(), rand::random());
     let command = match scope {
         None => Command::Rerun { id, of, sender, key },
         Some(scope) => RerunJobs { id, of, scope, sender, key }.into(),
     };
-    made(call.change(command).await?)
+    created_run(call.change(command).await?)
 }
 
 /// None if all jobs are to run again.

@@ -54,9 +54,9 @@ operation! {
 }
 
 async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<SecretPut, Problem> {
-    let repo: RepoName = call.request.id("repo")?;
+    let repo: RepoName = call.request.path_param("repo")?;
     let (name, environment) =
-        (name_of(call.request, "secret")?, call.request.param::<String>("environment")?);
+        (setting_name(call.request, "secret")?, call.request.param::<String>("environment")?);
     let dto::PutSecret { value, limits } = call.body().await?;
     if let Some(bytes) =
         value.as_ref().map(String::len).filter(|bytes| !(1..=MAX_SECRET_BYTES).contains(bytes))
@@ -70,7 +70,8 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<SecretPut, Problem
     call.queries().require_environment(id, environment.as_deref())?;
     let existed = call.queries().secret_names(id, environment.as_deref()).contains(&name);
     let lower = environment.as_deref().map(str::to_lowercase);
-    let purpose = lower.as_deref().map_or(Purpose::Jobs(&name), |of| Purpose::Environment(of, &name));
+    let purpose =
+        lower.as_deref().map_or(Purpose::Jobs(&name), |environment| Purpose::Environment(environment, &name));
     let value =
         value.map(|value| registration::seal(call.api, repo.as_str(), purpose, &value)).transpose()?;
     let command = match (value, limits, environment) {
@@ -100,7 +101,7 @@ operation! {
 
 async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, Problem> {
     let repo = call.path_repo()?;
-    let name = name_of(call.request, "secret")?;
+    let name = setting_name(call.request, "secret")?;
     let command = match call.request.param::<String>("environment")? {
         None => Command::RemoveSecret { repo, name: name.clone() },
         Some(environment) => RemoveEnvironmentSecret { repo, environment, name: name.clone() }.into(),
@@ -111,14 +112,14 @@ async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, P
 
 /// The name of a secret or variable from the path. The rules are GitHub's: upper-case letters, digits and
 /// `_`; the prefix `GITHUB_` is reserved, except for `GITHUB_TOKEN`, which no forge provides here.
-pub(super) fn name_of(request: &Request, what: &'static str) -> Result<String, Problem> {
-    let name: String = request.id(what)?;
+pub(super) fn setting_name(request: &Request, what: &'static str) -> Result<String, Problem> {
+    let name: String = request.path_param(what)?;
     let first = |c: char| c.is_ascii_uppercase() || c == '_';
-    let fine = name.len() <= MAX_NAME_BYTES
+    let is_valid = name.len() <= MAX_NAME_BYTES
         && name.starts_with(first)
         && name.chars().all(|c| first(c) || c.is_ascii_digit())
         && (what == "secret" && name == "GITHUB_TOKEN" || !name.starts_with("GITHUB_"));
-    if fine {
+    if is_valid {
         return Ok(name);
     }
     let except = if what == "secret" { ", except for GITHUB_TOKEN" } else { "" };

@@ -14,10 +14,10 @@ use crate::problem::{Code, Problem, expect_done};
 use crate::services::Api;
 
 /// How long a link from the API can be used: one hour.
-const LINK_MILLIS: u64 = 3600 * 1000;
+const LINK_LIFETIME_MILLIS: u64 = 3600 * 1000;
 
 /// A valid session or link.
-pub struct Found {
+pub struct SignedIn {
     pub key: Digest,
     pub session: Session,
     pub caller: Caller,
@@ -28,7 +28,7 @@ fn xor(bytes: &[u8], pad: &[u8]) -> Vec<u8> {
 }
 
 /// Finds the session or link for the code that a browser has sent.
-pub async fn find(api: &Api, code: &str) -> Result<Option<Found>, Problem> {
+pub async fn find(api: &Api, code: &str) -> Result<Option<SignedIn>, Problem> {
     let key = auth::hash(code);
     // Another node may have created the session a moment ago.
     if !api.store.state().sessions.contains(&key) {
@@ -37,11 +37,11 @@ pub async fn find(api: &Api, code: &str) -> Result<Option<Found>, Problem> {
     Ok(authenticate(&api.store.state(), key, code))
 }
 
-fn authenticate(state: &ClusterState, key: Digest, code: &str) -> Option<Found> {
+fn authenticate(state: &ClusterState, key: Digest, code: &str) -> Option<SignedIn> {
     let session = state.sessions.get(&key).filter(|session| session.is_valid(now()))?.clone();
     let secret = String::from_utf8(xor(&URL_SAFE_NO_PAD.decode(code).ok()?, &session.pad)).ok()?;
     let caller = auth::check_secret(state, &secret, Right::Read, "session", now()).ok()?;
-    Some(Found { key, session, caller })
+    Some(SignedIn { key, session, caller })
 }
 
 /// Creates a session, or a link if `link_until` is set. Returns the code for the browser.
@@ -56,7 +56,7 @@ pub async fn open(
     let code = URL_SAFE_NO_PAD.encode(xor(secret, &pad));
     let command = OpenSession { key: auth::hash(&code), pad, link_until, from };
     let mut reply = api.change(caller, command.clone().into()).await;
-    // Browsers move to another node just when a leader has died, and cannot use their link a second time.
+    // Retry once: browsers switch nodes right after a leader fails, and their link works only one time.
     if reply.as_ref().is_err_and(|problem| problem.code == Code::OutcomeUnknown) {
         reply = api.change(caller, command.into()).await;
     }
@@ -77,7 +77,7 @@ operation! {
 }
 
 async fn create_sign_in_link(call: &Call<'_, CreateSignInLink>) -> Result<SignInLink, Problem> {
-    link(call.api, call.caller, now().plus_millis(LINK_MILLIS), None).await
+    link(call.api, call.caller, now().plus_millis(LINK_LIFETIME_MILLIS), None).await
 }
 
 pub async fn link(

@@ -77,7 +77,7 @@ async fn forget_lost_output(call: &Call<'_, ForgetLostOutput>) -> Result<LostOut
 }
 
 async fn lost_output(call: &Context<'_>) -> Result<LostOutputView, Problem> {
-    // A person decides on this list what to give up, so it must not be an old one.
+    // An operator uses this list to decide what to forget, so it must be current.
     call.api.store.linearizable().await?;
     count(call, |queries, _| queries.lost_output_view(MAX_LOST_ITEMS)).await
 }

@@ -13,7 +13,7 @@ use crate::page::Page;
 use crate::problem::Problem;
 
 /// Default lifetime of a join token, in seconds.
-const JOIN_SECONDS: u64 = 3600;
+const JOIN_TOKEN_SECONDS: u64 = 3600;
 
 operation! {
     /// List the tokens, without their secrets
@@ -42,41 +42,41 @@ operation! {
 }
 
 async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<TokenMade, Problem> {
-    let wanted = call.body().await?;
-    if wanted.expires_in_seconds == Some(0) {
+    let input = call.body().await?;
+    if input.expires_in_seconds == Some(0) {
         return Err(Problem::invalid("expires_in_seconds", "expected at least 1"));
     }
     // Names are shown in lists of tokens, which may be printed to a terminal.
-    if wanted.name.contains(char::is_control) {
+    if input.name.contains(char::is_control) {
         return Err(Problem::invalid("name", "control characters are not allowed"));
     }
-    let Some(right) = wanted.right.of_api() else { return create_join(call, wanted).await };
+    let Some(right) = input.right.api_right() else { return create_join(call, input).await };
     let secret = format!("troupe_{}", hex::encode(rand::random::<[u8; 32]>()));
-    let key = TokenId::from_parts(now(), rand::random());
+    let id = TokenId::from_parts(now(), rand::random());
     let command = Command::CreateToken {
-        id: key,
-        name: wanted.name,
+        id,
+        name: input.name,
         hash: auth::hash(&secret),
         right,
-        expires_at: wanted.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
+        expires_at: input.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
     };
     call.commit(command).await?;
-    Ok(TokenMade { id: key.to_string(), token: secret })
+    Ok(TokenMade { id: id.to_string(), token: secret })
 }
 
 /// Creates a token with which one node can join the cluster.
-async fn create_join(call: &Context<'_>, wanted: NewToken) -> Result<TokenMade, Problem> {
-    let seconds = wanted.expires_in_seconds.unwrap_or(JOIN_SECONDS);
+async fn create_join(call: &Context<'_>, input: NewToken) -> Result<TokenMade, Problem> {
+    let seconds = input.expires_in_seconds.unwrap_or(JOIN_TOKEN_SECONDS);
     // A node that joins contacts one of these addresses. The leader comes first.
     let members = call.api.store.members().await;
     let addrs =
         members.into_iter().filter(|m| !m.leaving && m.role != Role::Admitted).map(|m| m.cluster_addr);
     let ticket = Ticket::new(rand::random(), call.api.identity.ca_fingerprint(), addrs);
-    let key = TokenId::from_parts(now(), rand::random());
+    let id = TokenId::from_parts(now(), rand::random());
     let expires_at = now().plus_millis(seconds.saturating_mul(1000));
-    let (name, hash) = (wanted.name, ticket.hash());
-    call.commit(Command::CreateJoinToken { id: key, name, hash, expires_at }).await?;
-    Ok(TokenMade { id: key.to_string(), token: ticket.to_string() })
+    let (name, hash) = (input.name, ticket.hash());
+    call.commit(Command::CreateJoinToken { id, name, hash, expires_at }).await?;
+    Ok(TokenMade { id: id.to_string(), token: ticket.to_string() })
 }
 
 operation! {
@@ -90,7 +90,7 @@ operation! {
 }
 
 async fn revoke_token(call: &Call<'_, RevokeToken>) -> Result<TokenRevoked, Problem> {
-    let key: TokenId = call.request.id("token")?;
-    call.commit(Command::RevokeToken { id: key }).await?;
-    Ok(TokenRevoked { revoked: key.to_string() })
+    let id: TokenId = call.request.path_param("token")?;
+    call.commit(Command::RevokeToken { id }).await?;
+    Ok(TokenRevoked { revoked: id.to_string() })
 }

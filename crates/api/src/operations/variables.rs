@@ -2,7 +2,7 @@
 
 use domain::{Command, PutEnvironmentVariable, RemoveEnvironmentVariable};
 
-use super::secrets::name_of;
+use super::secrets::setting_name;
 use crate::call::Call;
 use crate::declaration::operation;
 use crate::declaration::parameters::{Parameter, any_text};
@@ -53,7 +53,7 @@ operation! {
 async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<VariablePut, Problem> {
     let repo = call.path_repo()?;
     let (name, environment) =
-        (name_of(call.request, "variable")?, call.request.param::<String>("environment")?);
+        (setting_name(call.request, "variable")?, call.request.param::<String>("environment")?);
     let dto::PutVariable { value } = call.body().await?;
     let existed =
         call.queries().variable_views(repo, environment.as_deref())?.iter().any(|known| known.name == name);
@@ -78,7 +78,7 @@ operation! {
 
 async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemoved, Problem> {
     let repo = call.path_repo()?;
-    let name = name_of(call.request, "variable")?;
+    let name = setting_name(call.request, "variable")?;
     let command = match call.request.param::<String>("environment")? {
         None => Command::RemoveVariable { repo, name: name.clone() },
         Some(environment) => RemoveEnvironmentVariable { repo, environment, name: name.clone() }.into(),

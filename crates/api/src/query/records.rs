@@ -3,9 +3,9 @@
 use std::ops::Bound;
 
 use domain::{
-    Resources, Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, EventKind,
-    Hold, Job, JobId, Node, NodeId, NodeName, NodeTraits, Release, Repo, RepoId, RepoName, RerunScope, Rule,
-    Run, RunId, RunKey, StepSpec, Timestamp, Token, TokenId, Triggers,
+    Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, EventKind, Hold,
+    Job, JobId, Node, NodeId, NodeName, NodeTraits, Release, Repo, RepoId, RepoName, RerunScope, Resources,
+    Rule, Run, RunId, RunKey, StepSpec, Timestamp, Token, TokenId, Triggers,
 };
 use storage::artifacts::catalog::{self, Listed};
 

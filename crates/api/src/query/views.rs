@@ -22,16 +22,20 @@ use crate::problem::Problem;
 
 impl Queries {
     pub(crate) fn cluster_view(&self, applied: u64, status: &Status, has_leader: bool) -> ClusterView {
-        ClusterView::of(&self.state, applied, status, has_leader)
+        ClusterView::from_state(&self.state, applied, status, has_leader)
     }
 
     pub(crate) fn token_views(&self) -> Vec<TokenView> {
-        let join = self.state.join_tokens.iter().map(|(id, token)| TokenView::of_join(*id, token));
-        self.tokens().map(|(id, token)| TokenView::of(*id, token)).chain(join).collect()
+        let join = self.state.join_tokens.iter().map(|(id, token)| TokenView::from_join_token(*id, token));
+        self.tokens().map(|(id, token)| TokenView::from_token(*id, token)).chain(join).collect()
     }
 
     pub(crate) fn rule_views(&self) -> Vec<RuleView> {
-        self.state.rules.iter().map(|(name, record)| RuleView::of(&self.state, name, record)).collect()
+        self.state
+            .rules
+            .iter()
+            .map(|(name, record)| RuleView::from_state(&self.state, name, record))
+            .collect()
     }
 
     /// This node's settings, with the values that the cluster has agreed on.
@@ -40,7 +44,7 @@ impl Queries {
     }
 
     pub fn node_view(&self, id: NodeId, node: &Node, condition: Option<&Condition>) -> NodeView {
-        NodeView::of(&self.state, id, node, condition)
+        NodeView::from_state(&self.state, id, node, condition)
     }
 
     pub(crate) fn storage_view(&self, storage: &ClusterStorage) -> StorageView {
@@ -61,7 +65,7 @@ impl Queries {
 
     pub fn repo_view(&self, name: &RepoName) -> Result<RepoView, Problem> {
         let (id, repo) = self.find_repo(name).ok_or_else(|| Problem::not_found("repository", name))?;
-        Ok(RepoView::of(id, repo))
+        Ok(RepoView::from_repo(id, repo))
     }
 
     pub(crate) fn secrets_view(
@@ -73,7 +77,7 @@ impl Queries {
         let names = self.secret_names(repo, environment);
         let limits = names.iter().filter_map(|name| {
             let limits = self.state.limits_of_secret(repo, environment, name)?;
-            Some((name.clone(), SecretLimitsView::of(limits)))
+            Some((name.clone(), SecretLimitsView::from_limits(limits)))
         });
         Ok(SecretNames { limits: limits.collect(), names })
     }
@@ -94,11 +98,11 @@ impl Queries {
     }
 
     pub(crate) fn cache_view(&self, entry: &CacheEntry) -> CacheView {
-        CacheView::of(&self.state, entry)
+        CacheView::from_state(&self.state, entry)
     }
 
     pub fn delivery_view(&self, id: DeliveryId, delivery: &Delivery) -> DeliveryView {
-        DeliveryView::of(&self.state, id, delivery)
+        DeliveryView::from_state(&self.state, id, delivery)
     }
 
     /// Without jobs.
@@ -121,13 +125,13 @@ impl Queries {
             .flat_map(|attempt| self.artifacts(attempt))
             .filter(|artifact| artifact.name.is_empty());
         let all = unnamed.chain(catalog::of_run(state, run, []).into_values());
-        all.map(|artifact| RunArtifactView::of(state, artifact)).collect()
+        all.map(|artifact| RunArtifactView::from_state(state, artifact)).collect()
     }
 
     /// Returns a function that builds views of jobs. They share the work of explaining why jobs wait.
     pub fn job_viewer(&self, now: Timestamp) -> impl Fn(JobId, &Job) -> JobView {
         let waits = Waits::new(&self.state, now);
-        move |id, job| JobView::of(&self.state, &waits, id, job)
+        move |id, job| JobView::from_state(&self.state, &waits, id, job)
     }
 
     pub(crate) fn job_page(
@@ -145,19 +149,19 @@ impl Queries {
 
     /// Without files, whose lists are not in the state.
     pub(crate) fn attempt_view(&self, id: AttemptId, attempt: &Attempt) -> AttemptView {
-        AttemptView::of(&self.state, id, attempt)
+        AttemptView::from_state(&self.state, id, attempt)
     }
 
     pub(crate) fn event_view(&self, change: &Change) -> EventView {
-        EventView::of(&self.state, change)
+        EventView::from_state(&self.state, change)
     }
 
     pub(crate) fn policy_view(&self) -> QueuePolicy {
-        QueuePolicy::of(self.state.policy())
+        QueuePolicy::from_policy(self.state.policy())
     }
 
     pub fn queue_view(&self, now: Timestamp, absences: Absences, limit: usize) -> QueueView {
-        QueueView::of(&self.state, now, absences, limit)
+        QueueView::from_state(&self.state, now, absences, limit)
     }
 
     pub fn next_turns(&self, now: Timestamp, absences: Absences, limit: usize) -> Vec<TurnView> {
@@ -165,7 +169,7 @@ impl Queries {
     }
 
     pub(crate) fn why_view(&self, id: JobId, now: Timestamp, absences: Absences) -> Option<WhyView> {
-        WhyView::of(&self.state, &Waits::with_absences(&self.state, now, absences), id)
+        WhyView::from_state(&self.state, &Waits::with_absences(&self.state, now, absences), id)
     }
 
     pub(crate) fn plan_view(
@@ -177,6 +181,6 @@ impl Queries {
         refusal: Option<String>,
     ) -> PlanView {
         let explanation = Waits::with_absences(&self.state, now, absences).explain_new(repo, job);
-        PlanView::of(&self.state, explanation, job.priority, refusal)
+        PlanView::from_state(&self.state, explanation, job.priority, refusal)
     }
 }

@@ -33,7 +33,7 @@ pub fn draw(name: &str, status: Option<Status>) -> String {
     .into_string()
 }
 
-/// Replaces the characters that XML allows in no form.
+/// Replaces the characters that XML forbids even when escaped.
 #[must_use]
 pub fn xml_text(text: &str) -> String {
     text.replace(|letter: char| letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}'), " ")

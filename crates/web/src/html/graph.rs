@@ -58,7 +58,7 @@ fn direct_needs(nodes: &[Node], node: &Node) -> Vec<usize> {
 }
 
 impl Layout {
-    fn of(nodes: &[Node]) -> Self {
+    fn from_nodes(nodes: &[Node]) -> Self {
         let needs = nodes.iter().map(|node| direct_needs(nodes, node)).collect();
         let mut layout = Self { columns: columns(nodes), needs, middles: BTreeMap::new(), height: 0 };
         let mut last = layout.columns.clone();
@@ -68,7 +68,7 @@ impl Layout {
         for column in 0..=layout.last_column() {
             let here =
                 (0..nodes.len()).filter(|node| (layout.columns[*node]..=last[*node]).contains(&column));
-            let mut rows: Vec<_> = here.map(|node| (layout.wanted_middle(node, column), node)).collect();
+            let mut rows: Vec<_> = here.map(|node| (layout.preferred_middle(node, column), node)).collect();
             rows.sort_unstable();
             let mut top = ROW_GAP;
             for (wanted, node) in rows {
@@ -92,7 +92,7 @@ impl Layout {
         from.into_iter().filter_map(|source| self.middles.get(&(source, column - 1)).copied()).collect()
     }
 
-    fn wanted_middle(&self, node: usize, column: usize) -> usize {
+    fn preferred_middle(&self, node: usize, column: usize) -> usize {
         self.sources(node, column).into_iter().min().unwrap_or(0)
     }
 
@@ -115,7 +115,7 @@ fn left(column: usize) -> usize {
 
 #[must_use]
 pub fn draw(nodes: &[Node]) -> Markup {
-    let layout = Layout::of(nodes);
+    let layout = Layout::from_nodes(nodes);
     html! {
         div.scroll.graph {
             svg width=(left(layout.last_column()) + WIDTH + ROW_GAP) height=(layout.height) {
@@ -155,7 +155,7 @@ mod tests {
             is_group: false,
             needs: needs.to_vec(),
         };
-        Layout::of(&needs.iter().map(node).collect::<Vec<_>>())
+        Layout::from_nodes(&needs.iter().map(node).collect::<Vec<_>>())
     }
 
     #[test]

@@ -6,7 +6,7 @@ use pulldown_cmark::{Alignment, CodeBlockKind, Event, HeadingLevel, Options, Par
 
 /// The tags that `core.summary` of GitHub's toolkit writes, and other usual ones. None can end the `article`
 /// around a summary.
-const PAIRED: [&str; 30] = [
+const PAIRED_TAGS: [&str; 30] = [
     "a",
     "b",
     "blockquote",
@@ -43,7 +43,7 @@ const MAX_DEPTH: usize = 64;
 #[must_use]
 pub fn render(markdown: &str) -> Markup {
     let mut options = Options::ENABLE_STRIKETHROUGH | Options::ENABLE_TASKLISTS;
-    options.set(Options::ENABLE_TABLES, most_cells(markdown) <= markdown.len());
+    options.set(Options::ENABLE_TABLES, max_cells(markdown) <= markdown.len());
     let (mut out, mut tags, mut block) = (String::new(), OpenTags::default(), String::new());
     let parser = Parser::new_ext(markdown.trim_start_matches('\u{feff}'), options);
     let events = parser.filter_map(|event| {
@@ -63,7 +63,7 @@ pub fn render(markdown: &str) -> Markup {
 }
 
 /// The parser fills short rows with empty cells, so a few KB could become millions of cells.
-fn most_cells(markdown: &str) -> usize {
+fn max_cells(markdown: &str) -> usize {
     let mut columns = 0;
     let cells = |line: &str| {
         columns = if line.is_empty() { 0 } else { columns.max(line.matches('|').count()) };
@@ -91,11 +91,11 @@ fn restrict(event: Event<'_>) -> Event<'_> {
 }
 
 fn heading(level: HeadingLevel) -> String {
-    demoted(&level.to_string()).to_owned()
+    demote_heading(&level.to_string()).to_owned()
 }
 
 /// The page has the two highest levels of headings.
-fn demoted(tag: &str) -> &str {
+fn demote_heading(tag: &str) -> &str {
     match tag {
         "h1" | "h2" => "h3",
         "h3" => "h4",
@@ -137,7 +137,7 @@ impl OpenTags {
         if name == "br" || name == "hr" {
             return Some(format!("<{name}>"));
         }
-        let name = demoted(PAIRED.iter().find(|known| **known == name)?);
+        let name = demote_heading(PAIRED_TAGS.iter().find(|known| **known == name)?);
         if tag.starts_with('/') {
             return Some(self.close_from(self.0.iter().rposition(|open| *open == name)?));
         }

@@ -1,4 +1,4 @@
-//! How a run, job or step stands. Each status has a shape and a word, so that colour is never the only sign.
+//! The status of a run, job or step. Each status has a shape and a word, so that colour is never the only sign.
 
 use maud::{Markup, html};
 

@@ -1,4 +1,4 @@
-//! Small parts that several pages have.
+//! Small components that several pages use.
 
 use common::text::{relative, rfc3339};
 use maud::{Markup, html};
@@ -9,7 +9,7 @@ pub fn card(title: &str, body: Markup) -> Markup {
     html! { section.card { h2 { (title) } (body) } }
 }
 
-/// Stands in for a list without entries.
+/// The placeholder for an empty list.
 #[must_use]
 pub fn empty(words: &str) -> Markup {
     html! { p.empty { (words) } }

@@ -6,14 +6,16 @@ use common::text::shorten;
 use domain::{Attempt, AttemptId, Job, JobForm, JobId, RerunScope, Right, Run};
 use maud::{Markup, html};
 
-use crate::fragments::{self, job_link, job_name, job_status, node_link, run_label, run_link, status_of};
+use crate::fragments::{
+    self, job_link, job_name, job_status, node_link, outcome_status, run_label, run_link,
+};
 use crate::html::widgets::empty;
 use crate::html::{Page, Section, Status, assets};
 use crate::visit::Visit;
 use crate::why;
 
 /// Jobs that are listed beside the log.
-const NEIGHBOURS: usize = 100;
+const MAX_NEIGHBOURS: usize = 100;
 
 pub(super) struct JobPage<'a> {
     pub(super) visit: &'a Visit,
@@ -31,12 +33,12 @@ impl JobPage<'_> {
         self.queries.attempt(self.shown)
     }
 
-    /// Those of the job, unless an earlier attempt is shown.
+    /// The job's status and reason, or those of an earlier attempt if one is shown.
     fn status_and_reason(&self) -> (Status, Option<String>) {
         let Self { queries, job, shown, .. } = *self;
         match self.attempt().filter(|_| shown.number < job.attempts) {
             Some(Attempt { outcome: Some(outcome), reason, .. }) => {
-                (status_of(*outcome), Some(reason.to_string()))
+                (outcome_status(*outcome), Some(reason.to_string()))
             }
             _ => {
                 let reason = match &self.why {
@@ -48,7 +50,7 @@ impl JobPage<'_> {
         }
     }
 
-    pub(super) fn around(&self, log: Markup, is_live: bool) -> Page {
+    pub(super) fn render(&self, log: Markup, is_live: bool) -> Page {
         let Self { visit, queries, run, job, shown, .. } = *self;
         let (status, reason) = self.status_and_reason();
         let scope = RerunScope::Job(shown.job.index);
@@ -64,7 +66,7 @@ impl JobPage<'_> {
                 span.muted { (self.facts()) }
                 div.actions {
                     (self.attempts())
-                    @if can_rerun && visit.may(Right::Submit) {
+                    @if can_rerun && visit.has_right(Right::Submit) {
                         a.button href={ "/jobs/" (shown.job) "/rerun" } { "Rerun job" }
                     }
                 }
@@ -95,7 +97,7 @@ impl JobPage<'_> {
             @if self.job.attempts > 1 {
                 @for (id, attempt) in self.queries.attempts_of(self.shown.job) {
                     a.button href={ "?attempt=" (id.number) } aria-current=[(*id == self.shown).then_some("page")] {
-                        (attempt.outcome.map_or(Status::Running, status_of).icon()) " Attempt " (id.number)
+                        (attempt.outcome.map_or(Status::Running, outcome_status).icon()) " Attempt " (id.number)
                     }
                 }
             }
@@ -109,11 +111,12 @@ impl JobPage<'_> {
         // Members take the place of their group, as on the run's page.
         let group_of = |index: &u16| self.queries.job(JobId { index: *index, ..here })?.group;
         jobs.sort_by_cached_key(|(id, _)| std::iter::successors(Some(id.index), group_of).last());
-        let first = jobs.iter().position(|(id, _)| *id == here).unwrap_or(0).saturating_sub(NEIGHBOURS / 2);
+        let first =
+            jobs.iter().position(|(id, _)| *id == here).unwrap_or(0).saturating_sub(MAX_NEIGHBOURS / 2);
         html! {
             nav aria-label="Jobs of this run" {
                 a.muted href={ "/runs/" (here.run) } { "← All jobs of " (run_label(self.queries, self.run)) }
-                @for (id, job) in jobs.into_iter().skip(first).take(NEIGHBOURS) {
+                @for (id, job) in jobs.into_iter().skip(first).take(MAX_NEIGHBOURS) {
                     a href={ "/jobs/" (id) } aria-current=[(id == here).then_some("page")] {
                         (job_status(self.queries, id, job).icon()) span { (shorten(job_name(job), 80)) }
                     }

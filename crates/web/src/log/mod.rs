@@ -40,16 +40,17 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     };
     let shown = AttemptId { job: id, number: number.unwrap_or(job.attempts) };
     let is_queued = job.state == JobState::Queued && shown.number == job.attempts;
-    let why = if is_queued { visit.api.why(queries, id).await? } else { None };
+    let why = if is_queued { visit.api.explain_job(queries, id).await? } else { None };
     let page = JobPage { visit, queries, run, job, shown, why };
     match (page.attempt(), number) {
         (Some(_), _) => {}
         (None, Some(_)) => return Err(Problem::not_found("attempt", &shown)),
-        (None, None) => return Ok(page.around(page.without_log(), run.outcome.is_none())),
+        (None, None) => return Ok(page.render(page.without_log(), run.outcome.is_none())),
     }
     // log.js says which attempt its lines are from, because another may have begun since.
     let is_current = request.param::<u16>("of")?.is_none_or(|of| of == shown.number);
-    let (position, step) = (Position::of(request)?.filter(|_| is_current), request.param::<usize>("step")?);
+    let (position, step) =
+        (Position::from_request(request)?.filter(|_| is_current), request.param::<usize>("step")?);
     let pattern =
         Some(visit.query("search")).filter(|words| !words.is_empty()).map(search::pattern).transpose()?;
     let is_live = run.outcome.is_none() && pattern.is_none();
@@ -64,12 +65,12 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
         io::Result::Ok(html! { (log.toolbar()) (body) })
     };
     Ok(match timeout(READ_TIMEOUT, Box::pin(read)).await.unwrap_or_else(|late| Err(late.into())) {
-        Ok(log) => page.around(log, is_live),
+        Ok(log) => page.render(log, is_live),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            page.around(empty("No node has this log any more."), is_live)
+            page.render(empty("No node has this log any more."), is_live)
         }
         Err(error) => {
-            page.around(html! { p #unreadable .empty { "The log is unavailable: " (error) } }, true)
+            page.render(html! { p #unreadable .empty { "The log is unavailable: " (error) } }, true)
         }
     })
 }
@@ -139,10 +140,10 @@ impl<'a> Log<'a> {
         }
     }
 
-    async fn draw(&self, asked: Option<Position>) -> io::Result<Markup> {
+    async fn draw(&self, requested: Option<Position>) -> io::Result<Markup> {
         let (lines, page, is_running) = (self.outline.lines(), self.url(), self.attempt.outcome.is_none());
         let failure = self.failure().map(|(_, line)| Position::Around(line));
-        let chosen = asked.or(failure).or(is_running.then_some(Position::After(0)));
+        let chosen = requested.or(failure).or(is_running.then_some(Position::After(0)));
         let position = chosen.unwrap_or(Position::From(1));
         let anchor = position.anchor(lines);
         let window = self.window(position.window(lines), anchor).await?;

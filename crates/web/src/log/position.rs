@@ -6,7 +6,7 @@ use api::Problem;
 use api::request::Request;
 
 const WINDOW_LINES: u64 = 400;
-/// Fewer, because most of the time from a click to its line goes into laying out the others.
+/// A smaller window for a jump to one line, because layout takes most of the time.
 const LINES_AROUND: u64 = 120;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,14 +19,14 @@ pub(super) enum Position {
 }
 
 impl Position {
-    pub(super) fn of(request: &Request) -> Result<Option<Self>, Problem> {
-        let given = [
+    pub(super) fn from_request(request: &Request) -> Result<Option<Self>, Problem> {
+        let positions = [
             request.param("line")?.map(Self::Around),
             request.param("from")?.map(Self::From),
             request.param("to")?.map(Self::To),
             request.param("after")?.map(Self::After),
         ];
-        Ok(given.into_iter().flatten().next())
+        Ok(positions.into_iter().flatten().next())
     }
 
     /// The line that must be shown, in a log with this many lines.

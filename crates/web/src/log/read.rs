@@ -23,36 +23,36 @@ pub(super) trait Collector: Send + 'static {
 
 impl Log<'_> {
     /// Passes on a range of lines, away from the threads that answer requests.
-    pub(super) async fn collect<C: Collector>(&self, wanted: Range<u64>, mut collector: C) -> io::Result<C> {
-        if wanted.is_empty() {
+    pub(super) async fn collect<C: Collector>(&self, range: Range<u64>, mut collector: C) -> io::Result<C> {
+        if range.is_empty() {
             return Ok(collector);
         }
-        let (first, last, start) = (wanted.start, wanted.end - 1, self.outline.start_for(wanted.start));
+        let (first, last, start) = (range.start, range.end - 1, self.outline.start_for(range.start));
         let mut pieces = self.visit.api.storage.log(self.stored_as, start.offset, false).await?;
-        let (mut splitter, mut goes_on) = (LineSplitter::new(start), true);
-        while goes_on && let Some(piece) = pieces.try_next().await? {
+        let (mut splitter, mut wants_more) = (LineSplitter::new(start), true);
+        while wants_more && let Some(piece) = pieces.try_next().await? {
             let split = move || {
-                let (mut frames, mut goes_on) = (FrameRef::all(&piece), true);
-                while goes_on && let Some(frame) = frames.next() {
+                let (mut frames, mut wants_more) = (FrameRef::all(&piece), true);
+                while wants_more && let Some(frame) = frames.next() {
                     splitter.push(&frame, |line| {
-                        if goes_on && line.start.number >= first {
-                            goes_on = collector.take(line) && line.start.number < last;
+                        if wants_more && line.start.number >= first {
+                            wants_more = collector.take(line) && line.start.number < last;
                         }
                     });
                 }
-                Ok((splitter, collector, goes_on))
+                Ok((splitter, collector, wants_more))
             };
-            (splitter, collector, goes_on) = blocking(split).await?;
+            (splitter, collector, wants_more) = blocking(split).await?;
         }
-        if let Some(line) = splitter.unfinished().filter(|line| goes_on && line.start.number >= first) {
+        if let Some(line) = splitter.unfinished().filter(|line| wants_more && line.start.number >= first) {
             collector.take(line);
         }
         Ok(collector)
     }
 
     /// As many of the wanted lines around `anchor` as a page may have.
-    pub(super) async fn window(&self, wanted: Range<u64>, anchor: u64) -> io::Result<Vec<Line>> {
-        Ok(self.collect(wanted, Window { anchor, lines: VecDeque::new(), bytes: 0 }).await?.lines.into())
+    pub(super) async fn window(&self, range: Range<u64>, anchor: u64) -> io::Result<Vec<Line>> {
+        Ok(self.collect(range, Window { anchor, lines: VecDeque::new(), bytes: 0 }).await?.lines.into())
     }
 }
 
@@ -65,7 +65,7 @@ struct Window {
 impl Collector for Window {
     fn take(&mut self, line: logs::Line<'_>) -> bool {
         let is_before = line.start.number <= self.anchor;
-        let line = shown(line);
+        let line = display_line(line);
         self.bytes += line.bytes.len();
         self.lines.push_back(line);
         while is_before
@@ -78,7 +78,7 @@ impl Collector for Window {
     }
 }
 
-pub(super) fn shown(line: logs::Line<'_>) -> Line {
+pub(super) fn display_line(line: logs::Line<'_>) -> Line {
     let mark =
         Severity::of(line.bytes).map(|(Severity::Reported(level) | Severity::Guessed(level))| match level {
             Level::Error => Mark::Error,
@@ -86,16 +86,16 @@ pub(super) fn shown(line: logs::Line<'_>) -> Line {
             Level::Notice => Mark::Notice,
         });
     let bytes = match mark.and_then(|_| commands::parse(&String::from_utf8_lossy(line.bytes))) {
-        Some(Command::Annotate(annotation)) => in_words(&annotation).into_bytes(),
+        Some(Command::Annotate(annotation)) => format_annotation(&annotation).into_bytes(),
         _ => line.bytes.to_vec(),
     };
     Line { number: line.start.number, at: line.at.0, mark, bytes }
 }
 
 /// Like the message of a compiler.
-fn in_words(Annotation { level, message, title, file, line, column, .. }: &Annotation) -> String {
+fn format_annotation(Annotation { level, message, title, file, line, column, .. }: &Annotation) -> String {
     let numbers = [line, column].into_iter().take_while(|number| **number > 0 && !file.is_empty());
-    let place = numbers.fold(file.clone(), |place, number| format!("{place}:{number}"));
-    let parts: [&str; 4] = [&place, level.as_str(), title, message];
+    let location = numbers.fold(file.clone(), |location, number| format!("{location}:{number}"));
+    let parts: [&str; 4] = [&location, level.as_str(), title, message];
     Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(": ")
 }

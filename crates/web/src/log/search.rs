@@ -12,7 +12,7 @@ use storage::logs::Line;
 use workflow::steps::commands::may_be_command;
 
 use super::Log;
-use super::read::{Collector, shown};
+use super::read::{Collector, display_line};
 use crate::visit::encode;
 
 pub(super) const MAX_CHARACTERS: usize = 200;
@@ -43,7 +43,7 @@ impl Collector for Search {
         let has_controls = line.bytes.iter().fold(false, |has, byte| has | (*byte < b' ' && *byte != b'\t'));
         let text: Cow<'_, str> = match str::from_utf8(line.bytes) {
             Ok(text) if !has_controls && !may_be_command(line.bytes) => text.into(),
-            _ => crate::html::log::plain(&shown(line).bytes).into(),
+            _ => crate::html::log::plain(&display_line(line).bytes).into(),
         };
         if let Some(found) = self.pattern.find(&text) {
             self.results

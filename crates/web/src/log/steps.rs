@@ -5,7 +5,7 @@ use domain::{Outcome, StepResult};
 use storage::logs::Section;
 
 use super::Log;
-use crate::fragments::status_of;
+use crate::fragments::outcome_status;
 use crate::html::Status;
 use crate::html::log::Step;
 
@@ -22,7 +22,7 @@ impl Log<'_> {
 
     /// The section in which the attempt failed, and the line that most likely says why. None if it has no lines.
     pub(super) fn failure(&self) -> Option<(&Section, u64)> {
-        let outcome = self.attempt.outcome.filter(|outcome| status_of(*outcome).is_failure())?;
+        let outcome = self.attempt.outcome.filter(|outcome| outcome_status(*outcome).is_failure())?;
         let failed = || (0..self.specs.len()).filter(|step| self.status(*step).is_failure());
         let may_fail = |step: &usize| self.specs[*step].continue_on_error.as_str();
         // The state does not have the value of an expression.
@@ -31,7 +31,7 @@ impl Log<'_> {
             .or_else(|| failed().rfind(|step| may_fail(step) != "true"));
         let last = || self.outline.sections.iter().rfind(|section| !section.lines.is_empty());
         let section = step.and_then(|step| self.section(step)).or_else(last)?;
-        // If the attempt was stopped, it matters how far it came.
+        // For an attempt that was stopped, the last line is more useful than the first error.
         let error = section.first_error().filter(|_| outcome == Outcome::Failed);
         Some((section, error.or(section.lines.clone().next_back())?))
     }
@@ -78,8 +78,8 @@ impl Log<'_> {
         let has_begun =
             || result.is_some_and(|result| result.started_at.0 > 0) || self.section(step).is_some();
         match (result.and_then(|result| result.outcome), self.attempt.outcome) {
-            (Some(outcome), _) => status_of(outcome),
-            (None, outcome) if has_begun() => outcome.map_or(Status::Running, status_of),
+            (Some(outcome), _) => outcome_status(outcome),
+            (None, outcome) if has_begun() => outcome.map_or(Status::Running, outcome_status),
             (None, Some(_)) => Status::Skipped,
             (None, None) => Status::Waiting,
         }

@@ -5,7 +5,7 @@ use domain::{Job, JobForm, JobId, JobState, Timestamp};
 use maud::{Markup, html};
 
 use super::RunPage;
-use crate::fragments::{job_link, job_name, job_status, node_link, run_link, status_of};
+use crate::fragments::{job_link, job_name, job_status, node_link, outcome_status, run_link};
 use crate::html::chart::{self, Phase};
 use crate::html::widgets::card;
 use crate::html::{Status, graph};
@@ -16,7 +16,7 @@ fn is_group(job: &Job) -> bool {
 
 impl RunPage<'_> {
     /// The members of a group, or the jobs outside of all groups.
-    fn within(&self, group: Option<u16>) -> Vec<(JobId, &Job)> {
+    fn members(&self, group: Option<u16>) -> Vec<(JobId, &Job)> {
         self.queries.jobs_of(self.id).filter(|(_, job)| job.group == group).collect()
     }
 
@@ -25,7 +25,7 @@ impl RunPage<'_> {
         if !is_group(job) {
             return vec![(id, job)];
         }
-        self.within(Some(id.index)).into_iter().flat_map(|(id, job)| self.leaves(id, job)).collect()
+        self.members(Some(id.index)).into_iter().flat_map(|(id, job)| self.leaves(id, job)).collect()
     }
 
     fn progress(&self, id: JobId, group: &Job) -> String {
@@ -50,7 +50,7 @@ impl RunPage<'_> {
     }
 
     pub(super) fn graph(&self) -> Markup {
-        let top = self.within(None);
+        let top = self.members(None);
         let position = |index: &u16| top.iter().position(|(id, _)| id.index == *index);
         let node = |&(id, job): &(JobId, &Job)| {
             let status = job_status(self.queries, id, job);
@@ -86,7 +86,7 @@ impl RunPage<'_> {
     fn rows(&self, group: Option<u16>) -> Markup {
         html! {
             ul.rows.jobs {
-                @for (id, job) in self.within(group) {
+                @for (id, job) in self.members(group) {
                     li {
                         @if is_group(job) {
                             @let words = html! { b { (job_name(job)) } " " span.muted { (self.progress(id, job)) } };
@@ -118,7 +118,7 @@ impl RunPage<'_> {
     }
 
     fn row(&self, id: JobId, job: &Job, words: Markup) -> Markup {
-        let whole = self.run.created_at.0..self.visit.or_now(self.run.finished_at);
+        let whole = self.run.created_at.0..self.visit.end_or_now(self.run.finished_at);
         let status = job_status(self.queries, id, job);
         let mut phases: Vec<_> =
             self.leaves(id, job).into_iter().flat_map(|(id, job)| self.phases(id, job)).collect();
@@ -128,7 +128,7 @@ impl RunPage<'_> {
             phases = vec![Phase {
                 name: "total",
                 colour: status,
-                time: start..self.visit.or_now(job.finished_at),
+                time: start..self.visit.end_or_now(job.finished_at),
             }];
         }
         html! {
@@ -152,11 +152,11 @@ impl RunPage<'_> {
             phases.push(Phase {
                 name: "queued",
                 colour: Status::Queued,
-                time: job.queued_at.0..self.visit.or_now(end),
+                time: job.queued_at.0..self.visit.end_or_now(end),
             });
         }
         for (_, attempt) in self.queries.attempts_of(id) {
-            let end = self.visit.or_now(attempt.finished_at);
+            let end = self.visit.end_or_now(attempt.finished_at);
             let start = if attempt.started_at.0 == 0 { end } else { attempt.started_at.0 };
             phases.push(Phase {
                 name: "starting",
@@ -165,7 +165,7 @@ impl RunPage<'_> {
             });
             phases.push(Phase {
                 name: "running",
-                colour: attempt.outcome.map_or(Status::Running, status_of),
+                colour: attempt.outcome.map_or(Status::Running, outcome_status),
                 time: start..end,
             });
         }

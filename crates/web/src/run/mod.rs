@@ -16,11 +16,11 @@ use crate::html::widgets::{fact, more};
 use crate::html::{Page, Section};
 use crate::visit::{Visit, url};
 use crate::{actions, log};
-use source::Source;
+use source::SourceLinks;
 
 /// Failed jobs that are listed at the top, and those of them whose logs are quoted.
-const FAILURES: usize = 10;
-const EXCERPTS: usize = 3;
+const MAX_FAILURES: usize = 10;
+const MAX_EXCERPTS: usize = 3;
 
 struct RunPage<'a> {
     visit: &'a Visit,
@@ -28,7 +28,7 @@ struct RunPage<'a> {
     id: RunId,
     run: &'a Run,
     view: RunView,
-    source: Option<Source>,
+    source: Option<SourceLinks>,
 }
 
 pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
@@ -47,7 +47,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
         id,
         run,
         view: queries.full_run_view(id, run),
-        source: Source::of(queries, run),
+        source: SourceLinks::from_state(queries, run),
     };
     let (failures, summaries, artifacts) =
         futures::join!(page.failures(), page.summaries(), page.artifacts());
@@ -152,13 +152,13 @@ impl RunPage<'_> {
         failed.retain(|(id, job)| has_failed(job) && !only_through_members(*id, job));
         failed.sort_by_key(|(_, job)| job.finished_at);
         let mut shown = Vec::new();
-        for (at, (id, job)) in failed.iter().take(FAILURES).enumerate() {
-            shown.push(self.failure(*id, job, at < EXCERPTS && job.attempts > 0));
+        for (at, (id, job)) in failed.iter().take(MAX_FAILURES).enumerate() {
+            shown.push(self.failure(*id, job, at < MAX_EXCERPTS && job.attempts > 0));
         }
         let shown = join_all(shown).await;
         html! {
             @if !shown.is_empty() {
-                section.card.failed aria-label="Failed jobs" { ul.rows { @for one in shown { (one) } } (more(failed.len(), FAILURES)) }
+                section.card.failed aria-label="Failed jobs" { ul.rows { @for one in shown { (one) } } (more(failed.len(), MAX_FAILURES)) }
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What the jobs of a run left: annotations, summaries and artifacts. Also the actions that they used.
+//! The annotations, summaries and artifacts of a run's jobs, and the actions that they used.
 
 use std::io;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::html::widgets::{card, more, table_card};
 use crate::html::{Status, markdown};
 use crate::visit::url;
 
-const ANNOTATIONS: usize = 100;
+const MAX_ANNOTATIONS: usize = 100;
 /// Summaries beyond these limits are shown one job at a time, on request.
-const SUMMARY_BYTES: u64 = 256 * 1024;
-const SUMMARY_JOBS: usize = 20;
+const MAX_SUMMARY_BYTES: u64 = 256 * 1024;
+const MAX_SUMMARY_JOBS: usize = 20;
 /// The page does not wait longer for a node that is away.
 const SUMMARY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -32,8 +32,8 @@ impl RunPage<'_> {
         let mut all: Vec<_> = self.view.annotations.iter().collect();
         all.sort_by_key(|one| (one.level != "error", one.level != "warning"));
         let list = html! {
-            ul.rows { @for one in all.iter().take(ANNOTATIONS) { (self.annotation(one)) } }
-            (more(all.len(), ANNOTATIONS))
+            ul.rows { @for one in all.iter().take(MAX_ANNOTATIONS) { (self.annotation(one)) } }
+            (more(all.len(), MAX_ANNOTATIONS))
         };
         html! { @if !all.is_empty() { (card("Annotations", list)) } }
     }
@@ -44,7 +44,7 @@ impl RunPage<'_> {
             "warning" => Status::Held,
             _ => Status::Running,
         };
-        let place =
+        let location =
             html! { code { (one.file) @for number in one.line.iter().chain(&one.column) { ":" (number) } } };
         let job = self.view.jobs.iter().find(|job| job.id == one.job);
         html! {
@@ -55,8 +55,8 @@ impl RunPage<'_> {
                     pre { (one.message) }
                     div.muted {
                         @if let Some(href) = self.source.as_ref().and_then(|source| source.line(&one.file, one.line)) {
-                            a href=(href) { (place) }
-                        } @else { (place) }
+                            a href=(href) { (location) }
+                        } @else { (location) }
                         @if let Some(job) = job { " in " a href={ "/jobs/" (job.id) "?step=" (one.step) } { (job.name) } }
                     }
                 }
@@ -71,7 +71,12 @@ impl RunPage<'_> {
             let files: Vec<_> = attempt.artifacts.iter().filter(|file| file.name == SUMMARY).collect();
             if !files.is_empty() {
                 total += files.iter().map(|file| file.size).sum::<u64>();
-                all.push(self.summary(id, job, files, total <= SUMMARY_BYTES && all.len() < SUMMARY_JOBS));
+                all.push(self.summary(
+                    id,
+                    job,
+                    files,
+                    total <= MAX_SUMMARY_BYTES && all.len() < MAX_SUMMARY_JOBS,
+                ));
             }
         }
         let all = join_all(all).await;
@@ -114,15 +119,15 @@ impl RunPage<'_> {
                 }
             }
         };
-        Ok(unless_empty("Artifacts", &["Download", "Job", "Files", "Size", "Expires"], rows))
+        Ok(optional_table_card("Artifacts", &["Download", "Job", "Files", "Size", "Expires"], rows))
     }
 
     pub(super) fn actions_used(&self) -> Markup {
         let rows = html! { @for action in &self.view.actions { tr { td { (action.uses) } td { code { (action.commit) } } } } };
-        unless_empty("Actions used", &["Action", "Commit"], rows)
+        optional_table_card("Actions used", &["Action", "Commit"], rows)
     }
 }
 
-fn unless_empty(title: &str, columns: &[&str], rows: Markup) -> Markup {
+fn optional_table_card(title: &str, columns: &[&str], rows: Markup) -> Markup {
     if rows.0.is_empty() { rows } else { table_card(title, columns, "", rows) }
 }

@@ -6,7 +6,7 @@ use url::Url;
 
 use crate::visit::encode;
 
-pub(super) struct Source {
+pub(super) struct SourceLinks {
     pub(super) commit: String,
     /// A file's path follows this.
     files: String,
@@ -14,14 +14,14 @@ pub(super) struct Source {
     anchor: &'static str,
 }
 
-impl Source {
+impl SourceLinks {
     /// None unless the kind of forge is known, which it is for repositories that get commit statuses.
-    pub(super) fn of(queries: &Queries, run: &Run) -> Option<Self> {
+    pub(super) fn from_state(queries: &Queries, run: &Run) -> Option<Self> {
         let repo = queries.repo(run.repo?).filter(|_| !run.event.commit.is_empty())?;
         Self::at(&repo.access.status.as_ref()?.forge, &repo.clone_url, &encode(&run.event.commit))
     }
 
-    fn at(forge: &str, clone_url: &str, commit: &str) -> Option<Self> {
+    fn on_forge(forge: &str, clone_url: &str, commit: &str) -> Option<Self> {
         let (commits, files, anchor) = match forge {
             "github" => ("commit", "blob", "#L"),
             "gitea" | "forgejo" => ("commit", "src/commit", "#L"),
@@ -29,10 +29,10 @@ impl Source {
             "bitbucket" => ("commits", "src", "#lines-"),
             _ => return None,
         };
-        let home = home(clone_url)?;
+        let repo_url = repo_url(clone_url)?;
         Some(Self {
-            commit: format!("{home}/{commits}/{commit}"),
-            files: format!("{home}/{files}/{commit}"),
+            commit: format!("{repo_url}/{commits}/{commit}"),
+            files: format!("{repo_url}/{files}/{commit}"),
             anchor,
         })
     }
@@ -47,7 +47,7 @@ impl Source {
 }
 
 /// The repository's own page, without credentials.
-fn home(clone_url: &str) -> Option<String> {
+fn repo_url(clone_url: &str) -> Option<String> {
     let full = if clone_url.contains("://") {
         clone_url.to_owned()
     } else {
@@ -73,7 +73,7 @@ mod tests {
             "git@example.com:a/b.git",
             "ssh://git@example.com:22/a/b",
         ] {
-            let source = Source::at("gitlab", clone_url, "c0").unwrap();
+            let source = SourceLinks::on_forge("gitlab", clone_url, "c0").unwrap();
             assert_eq!(source.commit, "https://example.com/a/b/-/commit/c0");
             assert_eq!(
                 source.line("./src/a #.rs", Some(3)).unwrap(),
@@ -84,6 +84,6 @@ mod tests {
                 [None, None, None]
             );
         }
-        assert!(Source::at("github", "/srv/git/b.git", "c0").is_none());
+        assert!(SourceLinks::on_forge("github", "/srv/git/b.git", "c0").is_none());
     }
 }

@@ -51,7 +51,7 @@ impl Line {
         format!("line{kind}{}", if focus == Some(self.number) { " chosen" } else { "" })
     }
 
-    /// Most numbers are no tab stops, or it would take hundreds of keys to get past a step.
+    /// Most line numbers are not tab stops. Otherwise it would take hundreds of key presses to get past a step.
     fn draw(&self, page: &str, focus: Option<u64>, is_tab_stop: bool) -> Markup {
         let (id, has_focus) = (format!("L{}", self.number), focus == Some(self.number));
         let time = DateTime::from_timestamp_millis(self.at as i64).unwrap_or_default();
