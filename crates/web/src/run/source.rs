@@ -18,7 +18,7 @@ impl SourceLinks {
     /// None unless the kind of forge is known, which it is for repositories that get commit statuses.
     pub(super) fn from_state(queries: &Queries, run: &Run) -> Option<Self> {
         let repo = queries.repo(run.repo?).filter(|_| !run.event.commit.is_empty())?;
-        Self::at(&repo.access.status.as_ref()?.forge, &repo.clone_url, &encode(&run.event.commit))
+        Self::on_forge(&repo.access.status.as_ref()?.forge, &repo.clone_url, &encode(&run.event.commit))
     }
 
     fn on_forge(forge: &str, clone_url: &str, commit: &str) -> Option<Self> {
