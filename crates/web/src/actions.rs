@@ -1,17 +1,18 @@
 //! Buttons that change something. GET says what will happen, and POST to the same path does it.
 
+use api::dto::Drain;
+use api::operations::{jobs, nodes, runs};
+use api::query::Queries;
+use api::{Answer, Problem};
+use common::text::count;
+use domain::{JobId, NodeName, RerunScope, Right, Run, RunId};
+use maud::{Markup, html};
+
+use crate::fragments::{job_name, run_label, short_commit};
 use crate::html::widgets::options;
 use crate::html::{Page, Section};
-use common::text::count;
-use domain::{ClusterState, JobId, NodeName, RerunScope, RunId};
-use maud::{Markup, html};
-use serde_json::{Value, json};
-
-use super::parts::{job_name, run_label, short_commit};
-use super::visit::{Form, Visit, parse};
-use super::{no_page, nodes, reply};
-use api::dto::RunMade;
-use api::{Answer, Problem};
+use crate::reply::{self, no_page};
+use crate::visit::{Form, Visit, parse};
 
 const DEADLINES: [(&str, &str); 4] = [
     ("", "Let them finish"),
@@ -20,14 +21,14 @@ const DEADLINES: [(&str, &str); 4] = [
     ("0", "Restart them elsewhere now"),
 ];
 
-pub(super) enum Action {
-    Run(RunId, OnRun),
+enum Action {
+    Run(RunId, RunAction),
     /// False ends the drain.
     Drain(NodeName, bool),
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum OnRun {
+enum RunAction {
     Cancel,
     Pause,
     Resume,
@@ -39,28 +40,54 @@ pub(super) enum OnRun {
     RejectJob(JobId),
 }
 
-struct Question {
+struct Confirmation {
     title: String,
     consequences: Markup,
     button: &'static str,
 }
 
+/// A link to a confirmation, for those who may act on runs.
+pub(super) fn button(visit: &Visit, path: &str, label: &str) -> Markup {
+    html! { @if visit.has_right(Right::Submit) { a.button href=(path) { (label) } } }
+}
+
+/// The buttons in the heading of a run's page.
+pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run) -> Markup {
+    let button = |verb: &str, label| button(visit, &format!("/runs/{id}/{verb}"), label);
+    html! {
+        @if run.outcome.is_none() {
+            @if !queries.is_paused(id) { (button("pause", "Pause")) }
+            (button("cancel", "Cancel run"))
+        } @else if run.jobs > 0 {
+            @if queries.jobs_to_rerun(id, RerunScope::Failed).is_ok() { (button("rerun-failed", "Rerun failed jobs")) }
+            (button("rerun", "Rerun all jobs"))
+        }
+    }
+}
+
+/// The buttons in the heading of a node's page.
+pub(super) fn node_buttons(visit: &Visit, node: &domain::Node) -> Markup {
+    let (verb, label) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
+    html! { @if visit.has_right(Right::Admin) { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
+}
+
 impl Action {
-    pub(super) fn at(path: &[&str]) -> Result<Self, Problem> {
+    fn from_path(segments: &[String]) -> Result<Self, Problem> {
+        let path: Vec<_> = segments.iter().map(String::as_str).collect();
         let run = |id, action| Ok(Self::Run(parse("run", id)?, action));
-        let job = |id, action: fn(JobId) -> OnRun| {
+        let job = |id, action: fn(JobId) -> RunAction| {
             parse("job", id).map(|job: JobId| Self::Run(job.run, action(job)))
         };
-        match *path {
-            ["runs", id, "cancel"] => run(id, OnRun::Cancel),
-            ["runs", id, "pause"] => run(id, OnRun::Pause),
-            ["runs", id, "resume"] => run(id, OnRun::Resume),
-            ["runs", id, "approve"] => run(id, OnRun::Approve),
-            ["runs", id, "rerun"] => run(id, OnRun::Rerun),
-            ["runs", id, "rerun-failed"] => run(id, OnRun::RerunFailed),
-            ["jobs", id, "rerun"] => job(id, OnRun::RerunJob),
-            ["jobs", id, "approve"] => job(id, OnRun::ApproveJob),
-            ["jobs", id, "reject"] => job(id, OnRun::RejectJob),
+        match path[..] {
+            ["runs", id, "cancel"] => run(id, RunAction::Cancel),
+            ["runs", id, "pause"] => run(id, RunAction::Pause),
+            ["runs", id, "resume"] => run(id, RunAction::Resume),
+            ["runs", id, "approve"] => run(id, RunAction::Approve),
+            ["runs", id, "rerun"] => run(id, RunAction::Rerun),
+            ["runs", id, "rerun-failed"] => run(id, RunAction::RerunFailed),
+            ["jobs", id, "rerun"] => job(id, RunAction::RerunJob),
+            ["jobs", id, "approve"] => job(id, RunAction::ApproveJob),
+            ["jobs", id, "reject"] => job(id, RunAction::RejectJob),
             ["nodes", name, verb @ ("drain" | "undrain")] => {
                 Ok(Self::Drain(parse("node", name)?, verb == "drain"))
             }
@@ -68,137 +95,160 @@ impl Action {
         }
     }
 
-    fn back(&self) -> String {
+    fn return_path(&self) -> String {
         match self {
             Self::Run(id, _) => format!("/runs/{id}"),
             Self::Drain(name, _) => format!("/nodes/{name}"),
         }
     }
+}
 
-    pub(super) fn confirmation(&self, visit: &Visit) -> Result<Page, Problem> {
-        let (section, Question { title, consequences, button }) = match self {
-            Self::Run(id, action) => (Section::Runs, ask_about_run(&visit.state(), *id, *action)?),
-            Self::Drain(name, drain) => (Section::Nodes, ask_about_drain(&visit.state(), name, *drain)?),
-        };
-        let is_final = matches!(self, Self::Run(_, OnRun::Cancel | OnRun::RejectJob(_)));
-        let body = html! {
-            form.card.dialog method="post" {
-                h1 { (title) } (consequences) (visit.hidden_fields())
-                div.actions { button.primary[!is_final].danger[is_final] { (button) } a.button href=(self.back()) { "Back" } }
-            }
-        };
-        Ok(Page::new(section, title, body))
-    }
-
-    pub(super) async fn perform(&self, visit: &Visit, form: &Form) -> Answer {
-        let (path, body) = match self {
-            Self::Run(id, action) => (operation(*id, *action, form), Value::Null),
-            Self::Drain(name, drain) => {
-                let deadline = Some(form.get("deadline")).filter(|text| !text.is_empty());
-                let seconds: Option<u32> = deadline.map(|text| parse("deadline", text)).transpose()?;
-                (format!("/nodes/{name}/drain"), json!({ "drain": drain, "deadline_seconds": seconds }))
-            }
-        };
-        if matches!(self, Self::Run(_, OnRun::Rerun | OnRun::RerunFailed | OnRun::RerunJob(_))) {
-            let made: RunMade = visit.post(&path, form, &body).await?;
-            return Ok(reply::redirect(&format!("/runs/{}", made.id)));
+pub(super) fn confirmation(visit: &Visit) -> Result<Page, Problem> {
+    let action = Action::from_path(&visit.request.segments)?;
+    let (section, Confirmation { title, consequences, button }) = match &action {
+        Action::Run(id, action) => (Section::Runs, run_confirmation(&visit.queries(), *id, *action)?),
+        Action::Drain(name, drain) => (Section::Nodes, drain_confirmation(&visit.queries(), name, *drain)?),
+    };
+    let is_final = matches!(action, Action::Run(_, RunAction::Cancel | RunAction::RejectJob(_)));
+    let body = html! {
+        form.card.dialog method="post" {
+            h1 { (title) } (consequences) (visit.hidden_fields())
+            div.actions { button.primary[!is_final].danger[is_final] { (button) } a.button href=(action.return_path()) { "Back" } }
         }
-        visit.post::<Value>(&path, form, &body).await?;
-        Ok(reply::redirect(&self.back()))
-    }
+    };
+    Ok(Page::new(section, title, body))
 }
 
-fn operation(run: RunId, action: OnRun, form: &Form) -> String {
+pub(super) async fn perform(visit: &Visit, form: &Form) -> Answer {
+    let action = Action::from_path(&visit.request.segments)?;
+    let mut next_page = action.return_path();
     match action {
-        OnRun::Cancel => format!("/runs/{run}/cancel?force={}", !form.get("force").is_empty()),
-        OnRun::Pause => format!("/runs/{run}/pause"),
-        OnRun::Resume => format!("/runs/{run}/resume"),
-        OnRun::Approve => format!("/runs/{run}/approve"),
-        OnRun::Rerun => format!("/runs/{run}/rerun"),
-        OnRun::RerunFailed => format!("/runs/{run}/rerun?jobs=failed"),
-        OnRun::RerunJob(job) => format!("/runs/{run}/rerun?job={job}"),
-        OnRun::ApproveJob(job) => format!("/jobs/{job}/approve"),
-        OnRun::RejectJob(job) => format!("/jobs/{job}/reject"),
+        Action::Run(id, action) => {
+            if let Some(new_run) = perform_on_run(visit, form, id.to_string(), action).await? {
+                next_page = format!("/runs/{new_run}");
+            }
+        }
+        Action::Drain(name, drain) => {
+            let deadline = Some(form.get("deadline")).filter(|text| !text.is_empty());
+            let deadline_seconds = deadline.map(|text| parse("deadline", text)).transpose()?;
+            visit
+                .post(nodes::DrainNode { node: name.to_string() }, form, &Drain { drain, deadline_seconds })
+                .await?;
+        }
+    }
+    Ok(reply::redirect(&next_page))
+}
+
+/// Returns the id of the new run, if the action creates one.
+async fn perform_on_run(
+    visit: &Visit,
+    form: &Form,
+    run: String,
+    action: RunAction,
+) -> Result<Option<String>, Problem> {
+    let rerun = |run, jobs, job| async {
+        Ok(Some(visit.post(runs::RerunRun { run, jobs, job }, form, &()).await?.id))
+    };
+    let force = Some(!form.get("force").is_empty());
+    match action {
+        RunAction::Cancel => visit.post(runs::CancelRun { run, force }, form, &()).await.map(|_| None),
+        RunAction::Pause => visit.post(runs::PauseRun { run }, form, &()).await.map(|_| None),
+        RunAction::Resume => visit.post(runs::ResumeRun { run }, form, &()).await.map(|_| None),
+        RunAction::Approve => visit.post(runs::ApproveRun { run }, form, &()).await.map(|_| None),
+        RunAction::Rerun => rerun(run, None, None).await,
+        RunAction::RerunFailed => rerun(run, Some("failed".to_owned()), None).await,
+        RunAction::RerunJob(job) => rerun(run, None, Some(job.to_string())).await,
+        RunAction::ApproveJob(job) => {
+            visit.post(jobs::ApproveJob { job: job.to_string() }, form, &()).await.map(|_| None)
+        }
+        RunAction::RejectJob(job) => {
+            visit.post(jobs::RejectJob { job: job.to_string() }, form, &()).await.map(|_| None)
+        }
     }
 }
 
-fn ask_about_run(state: &ClusterState, id: RunId, action: OnRun) -> Result<Question, Problem> {
-    let run = state.runs.get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
-    let job = |id: JobId| state.jobs.get(&id).ok_or_else(|| Problem::not_found("job", &id));
-    let (label, commit) = (run_label(state, run), short_commit(&run.event.commit));
-    let say = |words: &str| html! { p { (words) } };
+fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<Confirmation, Problem> {
+    let run = queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?;
+    let job = |id: JobId| queries.job(id).ok_or_else(|| Problem::not_found("job", &id));
+    let (label, commit) = (run_label(queries, run), short_commit(&run.event.commit));
+    let paragraph = |words: &str| html! { p { (words) } };
     let (title, consequences, button) = match action {
-        OnRun::Cancel => (format!("Cancel {label}?"), cancel(state, id), "Cancel run"),
-        OnRun::Pause => (
+        RunAction::Cancel => (format!("Cancel {label}?"), cancel(queries, id), "Cancel run"),
+        RunAction::Pause => (
             format!("Pause {label}?"),
-            say("Its containers freeze and no more jobs start until you resume it."),
+            paragraph("Its containers freeze and no more jobs start until you resume it."),
             "Pause run",
         ),
-        OnRun::Resume => {
-            (format!("Resume {label}?"), say("Its jobs continue where they stopped."), "Resume run")
+        RunAction::Resume => {
+            (format!("Resume {label}?"), paragraph("Its jobs continue where they stopped."), "Resume run")
         }
-        OnRun::Approve => (format!("Approve {label}?"), say("Its jobs start."), "Approve and run"),
-        OnRun::Rerun => (format!("Rerun {label}?"), say("A new run repeats all jobs."), "Rerun all jobs"),
-        OnRun::RerunFailed => (
+        RunAction::Approve => (format!("Approve {label}?"), paragraph("Its jobs start."), "Approve and run"),
+        RunAction::Rerun => {
+            (format!("Rerun {label}?"), paragraph("A new run repeats all jobs."), "Rerun all jobs")
+        }
+        RunAction::RerunFailed => (
             format!("Rerun the failed jobs of {label}?"),
-            rerun(state, id, RerunScope::Failed)?,
+            rerun(queries, id, RerunScope::Failed)?,
             "Rerun failed jobs",
         ),
-        OnRun::RerunJob(one) => (
+        RunAction::RerunJob(one) => (
             format!("Rerun {}?", job_name(job(one)?)),
-            rerun(state, id, RerunScope::Job(one.index))?,
+            rerun(queries, id, RerunScope::Job(one.index))?,
             "Rerun job",
         ),
-        OnRun::ApproveJob(one) => {
+        RunAction::ApproveJob(one) => {
             let environment = job(one)?.environment.as_deref().unwrap_or_default();
             let words =
                 format!("The job runs commit {commit} with the secrets of the environment {environment}.");
-            (format!("Approve {} in {label}?", job_name(job(one)?)), say(&words), "Approve job")
+            (format!("Approve {} in {label}?", job_name(job(one)?)), paragraph(&words), "Approve job")
         }
-        OnRun::RejectJob(one) => (
+        RunAction::RejectJob(one) => (
             format!("Reject {} in {label}?", job_name(job(one)?)),
-            say("The job fails without running."),
+            paragraph("The job fails without running."),
             "Reject job",
         ),
     };
     // A rerun counts as an approval.
-    let starts = matches!(action, OnRun::Approve | OnRun::Rerun | OnRun::RerunFailed | OnRun::RerunJob(_));
+    let starts = matches!(
+        action,
+        RunAction::Approve | RunAction::Rerun | RunAction::RerunFailed | RunAction::RerunJob(_)
+    );
     let consequences = html! {
         (consequences)
         @if starts && run.event.needs_approval() {
             p.notice.held { "This runs code from a fork on your nodes. Read commit " (commit) " first." }
         }
     };
-    Ok(Question { title, consequences, button })
+    Ok(Confirmation { title, consequences, button })
 }
 
-fn names(state: &ClusterState, jobs: &[JobId]) -> Markup {
-    html! { ul { @for job in jobs.iter().filter_map(|id| state.jobs.get(id)) { li { (job_name(job)) } } } }
+fn job_list(queries: &Queries, jobs: &[JobId]) -> Markup {
+    html! { ul { @for job in jobs.iter().filter_map(|id| queries.job(*id)) { li { (job_name(job)) } } } }
 }
 
-fn cancel(state: &ClusterState, run: RunId) -> Markup {
-    let lasting = state.jobs_after_cancel(run);
+fn cancel(queries: &Queries, run: RunId) -> Markup {
+    let remaining = queries.jobs_after_cancel(run);
     html! {
-        @if lasting.is_empty() { p { "All unfinished jobs stop." } } @else {
+        @if remaining.is_empty() { p { "All unfinished jobs stop." } } @else {
             p { "Unfinished jobs stop. These may still run because of their " code { "if:" } " condition:" }
-            (names(state, &lasting))
+            (job_list(queries, &remaining))
             label.check { input type="checkbox" name="force"; "Stop these too" }
         }
     }
 }
 
-fn rerun(state: &ClusterState, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
+fn rerun(queries: &Queries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
     Ok(html! {
         p { "A new run repeats these jobs, and reuses the outputs and artifacts of the others:" }
-        (names(state, &state.jobs_to_rerun(run, scope)?))
+        (job_list(queries, &queries.jobs_to_rerun(run, scope)?))
     })
 }
 
-fn ask_about_drain(state: &ClusterState, name: &NodeName, drain: bool) -> Result<Question, Problem> {
-    let running = state.held_jobs(nodes::find(state, name.as_str())?.0).count();
+fn drain_confirmation(queries: &Queries, name: &NodeName, drain: bool) -> Result<Confirmation, Problem> {
+    let running = queries.jobs_on_node(queries.node_named(name.as_str())?.0).count();
     if !drain {
         let consequences = html! { p { "The node takes new jobs again." } };
-        return Ok(Question {
+        return Ok(Confirmation {
             title: format!("Stop draining {name}?"),
             consequences,
             button: "Stop draining",
@@ -211,5 +261,5 @@ fn ask_about_drain(state: &ClusterState, name: &NodeName, drain: bool) -> Result
         }
         label.field { "Running jobs" select name="deadline" { (options(DEADLINES, "")) } }
     };
-    Ok(Question { title: format!("Drain {name}?"), consequences, button: "Drain node" })
+    Ok(Confirmation { title: format!("Drain {name}?"), consequences, button: "Drain node" })
 }

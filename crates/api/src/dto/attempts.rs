@@ -1,6 +1,6 @@
 //! Attempts, their steps, artifacts and annotations as the API shows them.
 
-use domain::{Attempt, AttemptId, ClusterState, JobId, JobSpec, limits};
+use domain::{Attempt, AttemptId, ClusterState, JobId, JobSpec};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use storage::artifacts::Entry;
@@ -44,16 +44,11 @@ pub struct AttemptView {
 
 impl AttemptView {
     #[must_use]
-    pub fn of(
-        state: &ClusterState,
-        id: AttemptId,
-        attempt: &Attempt,
-        (artifacts, artifacts_incomplete): (Vec<ArtifactView>, bool),
-    ) -> Self {
-        let names = step_names(state, id.job);
+    pub fn from_state(state: &ClusterState, id: AttemptId, attempt: &Attempt) -> Self {
+        let specs = step_specs(state, id.job);
         let step = |(index, step): (usize, &domain::StepResult)| StepView {
             name: match step.name.is_empty() {
-                true => names.get(index).cloned().unwrap_or_default(),
+                true => specs.get(index).map(|spec| spec.name.clone()).unwrap_or_default(),
                 false => step.name.clone(),
             },
             exit_code: step.exit_code,
@@ -72,18 +67,11 @@ impl AttemptView {
             outcome: attempt.outcome.map(outcome),
             reason: attempt.reason.to_string(),
             steps: attempt.steps.iter().enumerate().map(step).collect(),
-            artifacts,
-            artifacts_incomplete,
+            artifacts: Vec::new(),
+            artifacts_incomplete: false,
             log_bytes: attempt.log_bytes,
         }
     }
-}
-
-/// The names of a job's steps, from its specification.
-fn step_names(state: &ClusterState, job: JobId) -> Vec<String> {
-    let bytes = state.specs.get(&job).map(|spec| &spec.0);
-    let spec = bytes.and_then(|bytes| codec::decode::<JobSpec>(bytes, limits::MAX_SPEC_BYTES).ok());
-    spec.into_iter().flat_map(|spec| spec.steps).map(|step| step.name).collect()
 }
 
 /// A step of an attempt.
@@ -123,9 +111,16 @@ pub struct ArtifactView {
     pub mode: Option<u32>,
 }
 
+/// The steps in a job's specification. Empty if it cannot be decoded, which is logged.
+pub(crate) fn step_specs(state: &ClusterState, job: JobId) -> Vec<domain::StepSpec> {
+    let spec = codec::job_spec::<JobSpec>(state, job)
+        .inspect_err(|error| tracing::warn!(%job, %error, "cannot decode the specification of a job"));
+    spec.ok().flatten().map(|spec| spec.steps).unwrap_or_default()
+}
+
 impl ArtifactView {
     #[must_use]
-    pub fn of(artifact: &Listed, file: Entry) -> Self {
+    pub fn from_entry(artifact: &Listed, file: Entry) -> Self {
         let (sha256, mode) = (hex::encode(file.digest), artifact.entry.map(|_| file.mode));
         Self { name: artifact.name.clone(), path: file.path, size: file.size, sha256, mode }
     }
@@ -160,7 +155,7 @@ pub struct RunArtifactView {
 
 impl RunArtifactView {
     #[must_use]
-    pub fn of(state: &ClusterState, artifact: Listed) -> Self {
+    pub fn from_state(state: &ClusterState, artifact: Listed) -> Self {
         let ((files, size), id) = (artifact.contents.totals(), artifact.id());
         let Listed { attempt, name, entry, .. } = artifact;
         Self {
@@ -203,7 +198,7 @@ pub struct AnnotationView {
 
 impl AnnotationView {
     /// The annotations of the job's last attempt.
-    pub(super) fn of(state: &ClusterState, id: JobId) -> Vec<Self> {
+    pub(super) fn from_state(state: &ClusterState, id: JobId) -> Vec<Self> {
         let last = state.jobs.get(&id).and_then(|job| state.attempts.get(&job.attempt_id(id)));
         let view = |one: &domain::Annotation| Self {
             job: id.to_string(),

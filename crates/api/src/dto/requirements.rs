@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Submit, by_name, is_default};
-use crate::Problem;
+use crate::problem::Problem;
 
 /// What a job asks of its node, besides labels.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -37,7 +37,7 @@ pub struct RequirementsView {
 }
 
 impl RequirementsView {
-    pub(super) fn of(job: &Job) -> Self {
+    pub(super) fn from_job(job: &Job) -> Self {
         let more = job.requirements();
         Self {
             cpu_millis: job.resources.cpu_millis,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io;
 use std::time::{Duration, Instant};
 
+use api::Problem;
 use common::text::count;
 use maud::{Markup, html};
 use regex::{Regex, RegexBuilder};
@@ -11,9 +12,8 @@ use storage::logs::Line;
 use workflow::steps::commands::may_be_command;
 
 use super::Log;
-use super::read::{Collector, shown};
+use super::read::{Collector, display_line};
 use crate::visit::encode;
-use api::Problem;
 
 pub(super) const MAX_CHARACTERS: usize = 200;
 /// A search stops at these limits, with a link that continues it.
@@ -43,7 +43,7 @@ impl Collector for Search {
         let has_controls = line.bytes.iter().fold(false, |has, byte| has | (*byte < b' ' && *byte != b'\t'));
         let text: Cow<'_, str> = match str::from_utf8(line.bytes) {
             Ok(text) if !has_controls && !may_be_command(line.bytes) => text.into(),
-            _ => crate::html::log::plain(&shown(line).bytes).into(),
+            _ => crate::html::log::plain(&display_line(line).bytes).into(),
         };
         if let Some(found) = self.pattern.find(&text) {
             self.results

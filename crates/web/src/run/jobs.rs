@@ -1,14 +1,14 @@
 //! The jobs of a run, as a graph and as a timeline. Matrices and called workflows are folded.
 
-use crate::html::chart::{self, Phase};
-use crate::html::widgets::card;
-use crate::html::{Status, graph};
 use common::text::count;
 use domain::{Job, JobForm, JobId, JobState, Timestamp};
 use maud::{Markup, html};
 
 use super::RunPage;
-use crate::parts::{job_link, job_name, job_status, node_link, person, run_link, status_of};
+use crate::fragments::{job_link, job_name, job_status, node_link, outcome_status, run_link};
+use crate::html::chart::{self, Phase};
+use crate::html::widgets::card;
+use crate::html::{Status, graph};
 
 fn is_group(job: &Job) -> bool {
     matches!(job.form, JobForm::Group { .. })
@@ -16,8 +16,8 @@ fn is_group(job: &Job) -> bool {
 
 impl RunPage<'_> {
     /// The members of a group, or the jobs outside of all groups.
-    fn within(&self, group: Option<u16>) -> Vec<(JobId, &Job)> {
-        self.state.jobs_of(self.id).filter(|(_, job)| job.group == group).collect()
+    fn members(&self, group: Option<u16>) -> Vec<(JobId, &Job)> {
+        self.queries.jobs_of(self.id).filter(|(_, job)| job.group == group).collect()
     }
 
     /// The job itself, or for a group all jobs in it that can run.
@@ -25,7 +25,7 @@ impl RunPage<'_> {
         if !is_group(job) {
             return vec![(id, job)];
         }
-        self.within(Some(id.index)).into_iter().flat_map(|(id, job)| self.leaves(id, job)).collect()
+        self.members(Some(id.index)).into_iter().flat_map(|(id, job)| self.leaves(id, job)).collect()
     }
 
     fn progress(&self, id: JobId, group: &Job) -> String {
@@ -40,22 +40,23 @@ impl RunPage<'_> {
 
     /// From the first placement to the end. Empty for a job that has not run in this run.
     fn duration(&self, id: JobId, job: &Job) -> String {
-        let leaves = self.leaves(id, job).into_iter().filter(|(id, _)| !self.state.reused.contains(id));
+        let leaves =
+            self.leaves(id, job).into_iter().filter(|(id, _)| self.queries.reused_from(*id).is_none());
         let first = leaves
-            .filter_map(|(job, _)| self.state.attempts_of(job).next())
+            .filter_map(|(job, _)| self.queries.attempts_of(job).next())
             .map(|(_, attempt)| attempt.placed_at)
             .min();
         self.visit.elapsed(first.unwrap_or(Timestamp(0)), job.finished_at)
     }
 
     pub(super) fn graph(&self) -> Markup {
-        let top = self.within(None);
+        let top = self.members(None);
         let position = |index: &u16| top.iter().position(|(id, _)| id.index == *index);
         let node = |&(id, job): &(JobId, &Job)| {
-            let status = job_status(self.state, id, job);
+            let status = job_status(self.queries, id, job);
             let detail = match self.duration(id, job) {
                 _ if is_group(job) => self.progress(id, job),
-                _ if self.state.reused.contains(&id) => "Reused".to_owned(),
+                _ if self.queries.reused_from(id).is_some() => "Reused".to_owned(),
                 time if time.is_empty() => status.label().to_owned(),
                 time => time,
             };
@@ -85,7 +86,7 @@ impl RunPage<'_> {
     fn rows(&self, group: Option<u16>) -> Markup {
         html! {
             ul.rows.jobs {
-                @for (id, job) in self.within(group) {
+                @for (id, job) in self.members(group) {
                     li {
                         @if is_group(job) {
                             @let words = html! { b { (job_name(job)) } " " span.muted { (self.progress(id, job)) } };
@@ -106,19 +107,19 @@ impl RunPage<'_> {
         let approved_by =
             self.view.jobs.get(usize::from(id.index)).and_then(|job| job.approved_by.as_deref());
         html! {
-            @if let Some(from) = self.state.reused.get(&id) { "reused from " (run_link(self.state, from.run)) }
+            @if let Some(from) = self.queries.reused_from(id) { "reused from " (run_link(self.queries, from.run)) }
             @else if job.attempts > 0 {
-                "on " (node_link(self.state, job.node))
+                "on " (node_link(self.queries, job.node))
                 @if job.attempts > 1 { ", attempt " (job.attempts) }
-                @if let Some(by) = approved_by { ", approved by " (person(self.state, by)) }
+                @if let Some(by) = approved_by { ", approved by " (self.queries.sender_name(by)) }
                 @if job.outcome() != job.result() { ", allowed to fail" }
             }
         }
     }
 
     fn row(&self, id: JobId, job: &Job, words: Markup) -> Markup {
-        let whole = self.run.created_at.0..self.visit.or_now(self.run.finished_at);
-        let status = job_status(self.state, id, job);
+        let whole = self.run.created_at.0..self.visit.end_or_now(self.run.finished_at);
+        let status = job_status(self.queries, id, job);
         let mut phases: Vec<_> =
             self.leaves(id, job).into_iter().flat_map(|(id, job)| self.phases(id, job)).collect();
         if is_group(job)
@@ -127,7 +128,7 @@ impl RunPage<'_> {
             phases = vec![Phase {
                 name: "total",
                 colour: status,
-                time: start..self.visit.or_now(job.finished_at),
+                time: start..self.visit.end_or_now(job.finished_at),
             }];
         }
         html! {
@@ -143,7 +144,7 @@ impl RunPage<'_> {
 
     fn phases(&self, id: JobId, job: &Job) -> Vec<Phase> {
         let mut phases = Vec::new();
-        if self.state.reused.contains(&id) {
+        if self.queries.reused_from(id).is_some() {
             return phases;
         }
         if job.queued_at.0 != 0 && job.state != JobState::Held {
@@ -151,11 +152,11 @@ impl RunPage<'_> {
             phases.push(Phase {
                 name: "queued",
                 colour: Status::Queued,
-                time: job.queued_at.0..self.visit.or_now(end),
+                time: job.queued_at.0..self.visit.end_or_now(end),
             });
         }
-        for (_, attempt) in self.state.attempts_of(id) {
-            let end = self.visit.or_now(attempt.finished_at);
+        for (_, attempt) in self.queries.attempts_of(id) {
+            let end = self.visit.end_or_now(attempt.finished_at);
             let start = if attempt.started_at.0 == 0 { end } else { attempt.started_at.0 };
             phases.push(Phase {
                 name: "starting",
@@ -164,7 +165,7 @@ impl RunPage<'_> {
             });
             phases.push(Phase {
                 name: "running",
-                colour: attempt.outcome.map_or(Status::Running, status_of),
+                colour: attempt.outcome.map_or(Status::Running, outcome_status),
                 time: start..end,
             });
         }
