@@ -107,7 +107,7 @@ pub async fn start(parts: Parts) -> Result<Handle, StartError> {
     let of_runners = (runners.clone(), gateway.clone(), sources);
     children.push(Child::supervisor("runner supervisor", policy.clone(), move || {
         let (runners, gateway, sources) = &of_runners;
-        runners.children(gateway, sources)
+        runner::children(runners, gateway, sources)
     }));
     let board = policy.board.clone();
     let (root, over) =
@@ -150,7 +150,7 @@ fn handler(replica: SharedReplica, desk: Desk, runners: Runners, examiner: Exami
                     Ok(gateway::Answer::Checkup(Box::new(examine())))
                 }
                 Request::Heartbeat { node, boot, holdings, slots } => {
-                    desk.heartbeat(&replica, node, boot, (holdings, slots))
+                    desk.heartbeat(&replica, node, boot, holdings, slots)
                 }
             }
         })

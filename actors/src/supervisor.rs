@@ -10,6 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::Backoff;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use tokio::time::Instant;
@@ -37,8 +38,7 @@ pub struct Policy {
 impl Policy {
     /// The delay before a restart, after `earlier` restarts within the window.
     fn delay(&self, earlier: usize) -> Duration {
-        let factor = 1u32.checked_shl(earlier.min(20) as u32).unwrap_or(u32::MAX);
-        let full = self.backoff_min.saturating_mul(factor).min(self.backoff_max);
+        let full = Backoff::new(self.backoff_min, self.backoff_max).delay(earlier as u32);
         full / 2 + (full / 2).mul_f64((self.jitter)().clamp(0.0, 1.0))
     }
 

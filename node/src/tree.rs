@@ -193,7 +193,7 @@ fn storage(
 
 /// Selects the secrets that a job gets from its repository.
 fn secrets(vault: Vault) -> attempt::Secrets {
-    Arc::new(move |state, of, event| expansion::job_secrets::of_job(&vault, state, of, event))
+    Arc::new(move |state, repo, job, event| expansion::job_secrets::of_job(&vault, state, repo, job, event))
 }
 
 /// The GitHub App that makes tokens for jobs, if one is configured.

@@ -226,7 +226,8 @@ async fn the_key_is_rotated_while_the_node_serves() {
         &vault,
         &state,
         *repo,
-        (&Event::of(EventKind::Push), ""),
+        &Event::of(EventKind::Push),
+        "",
         None,
     )
     .repository;

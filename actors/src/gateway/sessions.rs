@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use common::Backoff;
 use domain::{BootId, NodeId};
+use faults::Point;
 use metrics::gauge;
 use ractor::{Actor, ActorProcessingErr, ActorRef, pg};
 use ractor_cluster::node::{NodeConnectionMode, NodeServerSessionInformation};
@@ -28,7 +30,6 @@ use super::tickets::NONE;
 use super::{Gateway, MAX_ENVELOPE_BYTES, Request, Wire, ask, group};
 use crate::metrics::PEERS_UP;
 use crate::supervisor::Child;
-use faults::Point;
 
 /// Maximum requests being handled, from all peers together.
 const INBOX_LIMIT: usize = 1024;
@@ -336,7 +337,7 @@ impl Keeper {
     ) -> Result<(), ActorProcessingErr> {
         self.dialing.remove(&node);
         let first = self.gateway.inner.options.ping_every;
-        let pause = self.redial.get(&node).map_or(first, |(_, pause)| (*pause * 2).min(REDIAL_MAX));
+        let pause = Backoff::new(first, REDIAL_MAX).next(self.redial.get(&node).map(|(_, pause)| *pause));
         match dialled {
             Ok(link) => {
                 // Wait before dialling again, in case the session does not become ready.

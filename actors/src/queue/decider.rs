@@ -7,7 +7,12 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use domain::{ClusterState, Command, JobId, Reply, RepoId, Verdict, limits};
+use domain::{ClusterState, Command, JobId, Reply, RepoId, Verdict};
+use expansion::contexts::needs::{self, Needs};
+use expansion::contexts::{self};
+use expansion::isolation;
+use expansion::isolation::tasks::Decide;
+use faults::Point;
 use ractor::ActorProcessingErr;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
@@ -18,10 +23,6 @@ use workflow::contexts::Facts;
 
 use super::Shared;
 use crate::replica::ProposeError;
-use expansion::contexts;
-use expansion::contexts::needs::{self, Needs};
-use expansion::isolation::{self, tasks::Decide};
-use faults::Point;
 
 /// Maximum number of a repository's jobs that are decided in one round.
 const BATCH: usize = 64;
@@ -112,9 +113,10 @@ async fn decide(shared: &Shared, job: JobId) -> bool {
 fn task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
     let unknown = || format!("job {id} is not in the state");
     let (job, run) = (state.jobs.get(&id).ok_or_else(unknown)?, state.runs.get(&id.run).ok_or_else(unknown)?);
-    let bytes = state.specs.get(&id).ok_or_else(unknown)?;
-    let undecided = codec::decode(&bytes.0, limits::MAX_SPEC_BYTES)
-        .map_err(|error| format!("cannot read the specification of job {id}: {error}"))?;
+
+    let undecided = codec::job_spec(state, id)
+        .map_err(|error| format!("cannot read the specification of job {id}: {error}"))?
+        .ok_or_else(unknown)?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
     let facts = Facts {
         variables: needs::variables(state, run.repo),

@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use crate::gateway::Request;
-use crate::runner::expansion_pause as pause;
 use expansion::clock;
+use expansion::delivery::pause;
 use faults::Point;
 
 /// Maximum number of actions in one round.

@@ -7,18 +7,19 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use attempt::post::Post;
+use common::Backoff;
 use domain::{Fence, Repo, RepoId, StatusApi};
+use expansion::contexts::urls::name_at_forge;
 use forge::Forge;
 use forge::missed::{Attempts, Hooks, next_page, own_hook};
 use forge::status::{Next, Request};
 use ractor::ActorProcessingErr;
+use secrets::Purpose;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use attempt::post::Post;
-use expansion::contexts::urls::name_at_forge;
-use secrets::Purpose;
 
 /// Pause before the next check of a repository whose token may not manage webhooks, and before an event is
 /// requested that the forge refused to send.
@@ -30,8 +31,8 @@ const MAX_PAUSE_FACTOR: u32 = 12;
 /// Maximum pages of attempts read, and events requested again, in one check.
 const MAX_PAGES: usize = 20;
 const MAX_RESENT: usize = 100;
-/// An event that does not arrive is requested again after pauses that double up to this many times.
-const MAX_DOUBLINGS: u32 = 6;
+/// The longest delay between two requests for the same event, as a multiple of the check interval.
+const MAX_RESEND_FACTOR: u32 = 32;
 
 /// When to check a repository next, and the pause after that.
 struct Turn {
@@ -77,7 +78,7 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
                 return Ok(());
             };
             turn.pause = match asked {
-                Ok(0) => (turn.pause * 2).min(every * MAX_PAUSE_FACTOR),
+                Ok(0) => Backoff::new(every, every * MAX_PAUSE_FACTOR).next(Some(turn.pause)),
                 Ok(count) => {
                     tracing::info!(repository = %repo.name, count, "asked the forge to resend webhooks");
                     every
@@ -136,7 +137,7 @@ async fn ask(shared: &Shared, post: &Post, repo: &Repo, turn: &mut Turn) -> Resu
     let mut count = 0;
     for one in due.into_iter().take(MAX_RESENT) {
         let Some(resend) = hooks.resend(hook, one.attempt) else { continue };
-        let pause = every * (1 << one.tries.saturating_sub(1).min(MAX_DOUBLINGS)) / 2;
+        let pause = Backoff::new(every / 2, every * MAX_RESEND_FACTOR).delay(one.tries.saturating_sub(1));
         let pause = match asked(post, &hooks, resend).await {
             Ok(_) => {
                 count += 1;

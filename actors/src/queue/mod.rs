@@ -109,7 +109,8 @@ impl Desk {
         replica: &SharedReplica,
         node: NodeId,
         boot: BootId,
-        (holdings, slots): (Vec<Holding>, u16),
+        holdings: Vec<Holding>,
+        slots: u16,
     ) -> Outcome {
         let leases = self.present().ok_or(Rejection::NotLeader)?;
         if !replica.state().is_registered(node, boot) {

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use common::Backoff;
 use tokio::time::Instant;
 
-/// The pause after the first failure. It doubles with each further one.
-pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(300);
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
 #[derive(Debug)]
 pub(super) struct Pause {
@@ -21,7 +20,6 @@ impl Pause {
 
     /// The pause after one more failure.
     pub(super) fn pause(&self, jitter: f64) -> Duration {
-        let pause = PAUSE_MIN.saturating_mul(1 << self.failures.min(16)).min(PAUSE_MAX);
-        pause.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
+        BACKOFF.delay(self.failures).mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use domain::AnnounceContents;
 use ractor::ActorProcessingErr;
 
-use super::Shared;
+use super::shared::Shared;
 
 /// The least time between two checks, in heartbeats. Listing images is slow on an engine that has many.
 const PAUSE_HEARTBEATS: u32 = 5;

@@ -6,19 +6,20 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use attempt::report::{Reported, propose, remove_stored, report, store};
+use attempt::work::{Finished, Task, Told};
 use domain::{AttemptId, AttemptReport, Command, Fence, FreeSlot, Outcome, Progress, Refusal};
+use expansion::traced::spawn_blocking;
+use faults::{Bug, Point};
 use futures::FutureExt;
 use metrics::counter;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
-use super::supervisor::Message;
+use super::messages::SupervisorMessage;
+use super::shared::Shared;
 use crate::metrics::ATTEMPTS;
 use crate::supervisor::panic_message;
-use attempt::report::{Reported, propose, remove_stored, report, store};
-use attempt::work::{Finished, Task, Told};
-use faults::{Bug, Point};
 
 /// Most attempts have their copies by this time, and freeing the slot first would only cost a log entry.
 const FREE_SLOT_AFTER: Duration = Duration::from_millis(250);
@@ -59,7 +60,7 @@ pub(super) async fn report_end(shared: Shared, attempt: AttemptId, fence: Fence,
     let what = progress(finished);
     let end = AttemptReport { attempt, fence, node: shared.options.facts.node, what };
     let (root, kept) = (shared.options.attempts.clone(), end.clone());
-    let written = tokio::task::spawn_blocking(move || store(&root, &kept)).await;
+    let written = spawn_blocking(move || store(&root, &kept)).await;
     if !matches!(written, Ok(Ok(()))) {
         // Report it anyway. If the node crashes before that, it finds the container again when it restarts.
         tracing::error!(%attempt, ?written, "cannot store a result on disk; reporting it anyway");
@@ -94,7 +95,7 @@ pub(super) async fn report_and_clean(shared: Shared, end: AttemptReport) {
     shared.work.clean(attempt, fence).await;
     faults::at(Point::Cleaned).await;
     let root = shared.options.attempts.clone();
-    if let Err(join) = tokio::task::spawn_blocking(move || remove_stored(&root, attempt)).await {
+    if let Err(join) = spawn_blocking(move || remove_stored(&root, attempt)).await {
         tracing::error!(%attempt, %join, "removing a stored result panicked");
     }
 }
@@ -109,7 +110,7 @@ async fn copy_output(shared: &Shared, end: &AttemptReport) -> Command {
     let free_slot = async {
         shared.work.clean(attempt, fence).await;
         if let Some(supervisor) = shared.supervisor.find() {
-            supervisor.send(Message::FreeSlot(attempt));
+            supervisor.send(SupervisorMessage::FreeSlot(attempt));
         }
         propose(&shared.replica, attempt, FreeSlot { attempt, fence, node }.into()).await
     };
@@ -189,5 +190,3 @@ async fn report_progress(
         }
     }
 }
-
-pub(super) type SharedWork = Arc<dyn attempt::work::Work>;

@@ -10,36 +10,22 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use attempt::report;
+use attempt::work::{Survivor, SurvivorsError};
 use domain::{AttemptId, ClusterState, Progress};
+use faults::{Bug, Point};
 use ractor::ActorProcessingErr;
+use storage::artifacts::remembered;
+use storage::blobs::{Blobs, is_old};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::supervisor::Message;
-use super::{Runners, lock, present};
+use super::handle::Runners;
+use super::messages::SupervisorMessage;
+use super::shared::present;
 use crate::replica::ProposeError;
-use attempt::report;
-use attempt::work::{Survivor, SurvivorsError};
-use faults::{Bug, Point};
-use storage::artifacts::remembered;
-use storage::blobs::{Blobs, is_old};
 
-/// When the reaper cleans up.
-#[derive(Debug, Clone)]
-pub struct Options {
-    /// Time between two sweeps. Must not be zero.
-    pub every: Duration,
-    /// Logs and blobs younger than this are kept. It must be longer than an attempt takes to store its
-    /// artifacts, because nothing refers to them until all are stored.
-    pub min_age: Duration,
-}
-
-impl Default for Options {
-    /// Sweeps every ten minutes and keeps what is younger than an hour.
-    fn default() -> Self {
-        Self { every: Duration::from_secs(600), min_age: Duration::from_secs(3600) }
-    }
-}
+pub use super::options::ReaperOptions as Options;
 
 /// Why a sweep removed nothing, or not everything.
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +83,7 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
     clean(runners, &state, &left).await;
     shared.work.tidy(shared.options.facts.capacity.slots).await;
     let keep: BTreeSet<AttemptId> =
-        lock(shared).keys().copied().chain(left.iter().map(|left| left.attempt)).collect();
+        shared.active_runners().keys().copied().chain(left.iter().map(|left| left.attempt)).collect();
     found.logs.retain(|attempt| !keep.contains(attempt) && !state.attempts.contains(attempt));
     let options = std::sync::Arc::clone(&shared.options);
     blocking("remove what attempts have left", move || {
@@ -116,9 +102,9 @@ async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
             shared.work.clean(*attempt, *fence).await;
         }
         let over = present(state, shared.options.facts.node, *attempt, *fence).is_none();
-        if over && !lock(shared).contains_key(attempt) {
+        if over && !shared.active_runners().contains_key(attempt) {
             tracing::info!(%attempt, %fence, "removing the remains of an attempt that has ended");
-            if runners.send(Message::Clean(*survivor)).is_err() {
+            if runners.send(SupervisorMessage::Clean(*survivor)).is_err() {
                 tracing::debug!(%attempt, "the runner supervisor is busy; trying again at the next sweep");
             }
         }

@@ -280,7 +280,7 @@ impl Rig {
     /// Gives these secrets to the node's jobs.
     pub fn with_secrets(mut self, secrets: &'static [(&'static str, &'static str)]) -> Self {
         let all = |(name, value): &(&str, &str)| ((*name).to_owned(), Ok((*value).to_owned()));
-        let given = move |_: &domain::ClusterState, _, _: &Event| JobSecrets {
+        let given = move |_: &domain::ClusterState, _, _, _: &Event| JobSecrets {
             repository: secrets.iter().map(all).collect(),
             ..JobSecrets::default()
         };

@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use domain::Repo;
+use expansion::clock;
+use expansion::contexts::urls;
 use forge::Forge;
 use forge::app::{self, Installation, Permissions, Token};
 use forge::status::{Next, Request};
 use secrets::SigningKey;
 use serde::de::DeserializeOwned;
 use tokio_util::task::TaskTracker;
+use tracing::Instrument;
 
 use crate::post::Post;
-use expansion::clock;
-use expansion::contexts::urls;
 
 /// Limit for one request.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -66,12 +67,13 @@ impl App {
     /// Revokes a token in the background. If that fails, it expires an hour after it was made.
     pub(crate) fn revoke(&self, token: &str) {
         let (post, request) = (self.post.clone(), app::revocation(&self.api_url, token));
-        self.revocations.spawn(async move {
+        let task = async move {
             let (answer, _) = post.ask(Forge::GitHub, request).await;
             if answer.next != Next::Done {
                 tracing::info!(next = ?answer.next, why = answer.why, "cannot revoke the token of a job; it will expire");
             }
-        });
+        };
+        self.revocations.spawn(task.in_current_span());
     }
 
     /// None if GitHub answers 404. Asks again if it has trouble.

@@ -1,26 +1,25 @@
 //! Tests that this release can continue an attempt of the first release, which was interrupted in its third
 //! step.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use domain::{AttemptId, Fence, JobSpec, Outcome};
 use fixtures::golden::{self, file};
 use init::permit::Permit;
 use init::wire::{self, Frame, FrameKind};
+use storage::artifacts::remembered;
+use storage::logs::{self, Content, Listening, LogStore};
 use tokio::sync::watch;
 use workflow::steps;
 
-use super::control::{Directories, prepared};
-use super::lead::Lead;
-use super::pausing::Note;
-use super::tap::Tap;
-use super::{kept, plan};
+use crate::disk::directories::{Directories, Note, prepared};
+use crate::disk::stored;
+use crate::inputs::plan;
+use crate::steps::driver::Lead;
+use crate::steps::log_pump::Tap;
 use crate::work::Told;
-use storage::artifacts::remembered;
-use storage::logs::{self, Content, Listening, LogStore};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -53,9 +52,18 @@ async fn take_up(root: &Path, directories: &Directories) -> std::result::Result<
         facts: Vec::new(),
         secrets: [].into(),
     };
-    let leading = (Lead::new(given), events, Some(Listening::default()));
+    let (lead, listening) = (Lead::new(given), Some(Listening::default()));
     let logs = LogStore::new(root.to_owned(), 1 << 20);
-    Tap::open(&logs, attempt(), &directories.spool, leading, watch::channel(Told::default()).0).await
+    Tap::open(
+        &logs,
+        attempt(),
+        &directories.spool,
+        lead,
+        events,
+        listening,
+        watch::channel(Told::default()).0,
+    )
+    .await
 }
 
 #[tokio::test]
@@ -110,7 +118,7 @@ fn attempt_files_of_the_first_release_are_read() -> Result {
     let root = tempfile::tempdir()?;
     let directories = lay_out(root.path())?;
     assert_eq!(prepared(root.path())?, [(attempt(), Fence(9))]);
-    let variables: Vec<(String, String)> = kept::or(&directories.root, kept::VARIABLES, Vec::new())?;
+    let variables: Vec<(String, String)> = stored::or(&directories.root, stored::VARIABLES, Vec::new())?;
     assert_eq!(variables, [("GREETING".to_owned(), "hello".to_owned())]);
     assert_eq!(remembered(root.path())?.len(), 1);
     let permit = Permit::decode(file("permit")?.as_slice().try_into()?);

@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
+use expansion::clock;
 use forge::Forge;
 use forge::status::{Next, Request, next};
 use notify::http::{beginning, check_literal, client, innermost};
 use reqwest::Client;
-
-use expansion::clock;
 
 /// Maximum bytes read of the answer to a status. Enough for the error message.
 const MAX_ANSWER_BYTES: usize = 16 * 1024;

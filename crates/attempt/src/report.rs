@@ -5,15 +5,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use common::Backoff;
 use domain::{AttemptId, AttemptReport, Command, Refusal, Reply};
 use metrics::counter;
-
-use crate::metrics::REPORTS_REFUSED;
 use raft_store::replica::{ProposeError, SharedReplica};
 
-/// Pause after the first failed proposal. It doubles after each further one.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+use crate::metrics::REPORTS_REFUSED;
+
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// Size limit for reading a stored result, in bytes.
 const MAX_RESULT_BYTES: usize = 4 * 1024 * 1024;
 
@@ -38,7 +37,7 @@ pub async fn report(replica: &SharedReplica, report: AttemptReport) -> Reported 
 
 /// Like [`report`], for any command that reports on an attempt.
 pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Command) -> Reported {
-    let mut pause = PAUSE_MIN;
+    let mut pause = RETRY_BACKOFF.first;
     loop {
         match replica.propose(command.clone()).await {
             Ok(Reply::Refused(refusal)) => {
@@ -62,7 +61,7 @@ pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Comma
             ) => {
                 tracing::debug!(%attempt, %error, "cannot report yet; trying again");
                 tokio::time::sleep(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                pause = RETRY_BACKOFF.next(Some(pause));
             }
         }
     }

@@ -47,7 +47,8 @@ impl JobSecrets {
         vault: &Vault,
         state: &ClusterState,
         repo: RepoId,
-        (event, path): (&Event, &str),
+        event: &Event,
+        path: &str,
         environment: Option<&str>,
     ) -> Self {
         let mut found = Self::default();
@@ -90,14 +91,9 @@ fn admits(SecretLimits { refs, events, workflows }: &SecretLimits, event: &Event
 }
 
 #[must_use]
-pub fn of_job(
-    vault: &Vault,
-    state: &ClusterState,
-    (repo, job): (RepoId, JobId),
-    event: &Event,
-) -> JobSecrets {
+pub fn of_job(vault: &Vault, state: &ClusterState, repo: RepoId, job: JobId, event: &Event) -> JobSecrets {
     let path = state.runs.get(&job.run).map_or("", |run| &run.path);
-    JobSecrets::open(vault, state, repo, (event, path), state.granted_environment(job))
+    JobSecrets::open(vault, state, repo, event, path, state.granted_environment(job))
 }
 
 /// A secret as it is stored: sealed.
@@ -162,7 +158,7 @@ mod tests {
     type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
     fn secrets(vault: &Vault, state: &ClusterState, repo: RepoId, event: &Event) -> Opened {
-        JobSecrets::open(vault, state, repo, (event, "ci.yml"), None).repository
+        JobSecrets::open(vault, state, repo, event, "ci.yml", None).repository
     }
 
     fn vault(key: &str) -> Result<Vault> {

@@ -8,3 +8,4 @@ pub mod isolation;
 pub mod job_secrets;
 pub mod mint;
 pub mod published;
+pub mod traced;

@@ -65,7 +65,8 @@ impl Lane {
     /// The receiver `asked` for a pause of at least this length. `jitter` is 0 to 1.
     pub(super) fn failed(
         &mut self,
-        (id, reached): (NotificationId, Reached),
+        id: NotificationId,
+        reached: Reached,
         asked: Duration,
         jitter: f64,
         now: Instant,

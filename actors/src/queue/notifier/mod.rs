@@ -65,7 +65,7 @@ async fn drain(shared: &Shared) -> Result<(), ActorProcessingErr> {
             let target = &record.rule.target;
             let lane = lanes.entry(Arc::clone(rule)).or_insert_with(|| Lane::new(target, now));
             if let Some(((id, message), reached)) = lane.take(target, state.notifications_of(rule), now) {
-                tries.spawn(send(shared.clone(), (id.clone(), message.clone()), target.clone(), reached));
+                tries.spawn(send(shared.clone(), id.clone(), message.clone(), target.clone(), reached));
             }
         }
     }
@@ -74,7 +74,7 @@ async fn drain(shared: &Shared) -> Result<(), ActorProcessingErr> {
 fn settle(lanes: &mut HashMap<Arc<str>, Lane>, Tried { id, reached, retry_after }: Tried) {
     let Some(lane) = lanes.get_mut(&id.rule) else { return };
     match retry_after {
-        Some(asked) => lane.failed((id, reached), asked, rand::random(), Instant::now()),
+        Some(asked) => lane.failed(id, reached, asked, rand::random(), Instant::now()),
         None => lane.done(Instant::now()),
     }
 }
@@ -82,7 +82,8 @@ fn settle(lanes: &mut HashMap<Arc<str>, Lane>, Tried { id, reached, retry_after 
 /// Tries one message, and records the result in the state.
 async fn send(
     shared: Shared,
-    (id, message): (NotificationId, Notification),
+    id: NotificationId,
+    message: Notification,
     target: Target,
     mut reached: Reached,
 ) -> Tried {

@@ -87,7 +87,8 @@ impl Lanes {
     /// not all retries come at the same time.
     pub(super) fn failed(
         &mut self,
-        (repo, run): (RepoId, RunId),
+        repo: RepoId,
+        run: RunId,
         how: Failure,
         jitter: f64,
         now: Instant,
@@ -125,7 +126,7 @@ impl Lanes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::queue::pause::{PAUSE_MAX, PAUSE_MIN};
+    use crate::queue::pause::BACKOFF;
 
     fn waiting(run: u128, repo: u128, server: &str) -> Waiting {
         Waiting {
@@ -168,7 +169,7 @@ mod tests {
         let one = || [waiting(1, 1, "a")];
         let seconds = |seconds| Duration::from_secs(seconds);
         let failed = |lanes: &mut Lanes, asked, jitter| {
-            lanes.failed((RepoId(1), RunId(1)), Failure::Unanswered(seconds(asked)), jitter, now)
+            lanes.failed(RepoId(1), RunId(1), Failure::Unanswered(seconds(asked)), jitter, now)
         };
         assert_eq!(failed(&mut lanes, 0, 1.0), seconds(1));
         assert_eq!(failed(&mut lanes, 0, 0.0), seconds(1));
@@ -179,7 +180,7 @@ mod tests {
         for _ in 0..40 {
             failed(&mut lanes, 0, 1.0);
         }
-        assert_eq!(failed(&mut lanes, 0, 1.0), PAUSE_MAX);
+        assert_eq!(failed(&mut lanes, 0, 1.0), BACKOFF.limit);
         assert_eq!(failed(&mut lanes, 3600, 1.0), seconds(3600));
         lanes.done(RepoId(1), RunId(1));
         assert_eq!(failed(&mut lanes, 0, 1.0), seconds(1), "the pauses start again");
@@ -193,13 +194,13 @@ mod tests {
         let mut pauses = Vec::new();
         for _ in 0..4 {
             assert_eq!(runs(&lanes.take(all[..1].to_vec(), now)), [1]);
-            let pause = lanes.failed((RepoId(1), RunId(1)), Failure::Answered, 1.0, now);
+            let pause = lanes.failed(RepoId(1), RunId(1), Failure::Answered, 1.0, now);
             pauses.push(pause.as_secs());
             now += pause;
         }
         assert_eq!(pauses, [1, 2, 4, 8], "without others, it is retried as usual");
         lanes.take(all.clone(), now);
-        lanes.failed((RepoId(1), RunId(1)), Failure::Answered, 1.0, now);
+        lanes.failed(RepoId(1), RunId(1), Failure::Answered, 1.0, now);
         assert!(lanes.take(all.clone(), now + Duration::from_secs(1)).is_empty());
         now += Duration::from_secs(2);
         assert_eq!(runs(&lanes.take(all.clone(), now)), [3], "later statuses of the same commit wait");
@@ -212,11 +213,11 @@ mod tests {
         let (mut lanes, now) = (Lanes::default(), Instant::now());
         let mut later = now;
         for run in 0..12 {
-            later += PAUSE_MAX;
+            later += BACKOFF.limit;
             assert_eq!(lanes.take([waiting(run, 1, "a")], later).len(), 1);
-            lanes.failed((RepoId(1), RunId(run)), Failure::Answered, 1.0, later);
+            lanes.failed(RepoId(1), RunId(run), Failure::Answered, 1.0, later);
         }
-        assert!(lanes.take([waiting(99, 1, "a")], later + PAUSE_MAX - PAUSE_MIN).is_empty());
+        assert!(lanes.take([waiting(99, 1, "a")], later + BACKOFF.limit - BACKOFF.first).is_empty());
         lanes.keep(|_| false);
         assert!(lanes.runs.is_empty());
     }

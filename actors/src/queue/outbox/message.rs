@@ -1,13 +1,13 @@
 //! Builds the commit status of a run or a job from the state at that moment. Pure.
 
+use common::duration;
 use domain::{
     ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, Run, RunId, Sealed,
     StatusApi,
 };
+use expansion::contexts::urls::name_at_forge;
 use forge::Forge;
 use forge::status::State;
-
-use expansion::contexts::urls::name_at_forge;
 
 /// A commit status and its destination. The token is still sealed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,7 +94,7 @@ fn standing_of_job(state: &ClusterState, id: JobId, job: &Job) -> (State, String
     let description = match state.reasons.get(&id) {
         Some(why) => format!("{how}: {why}"),
         None if job.started_at.0 == 0 => how,
-        None => format!("{how} after {}", seconds(job.finished_at.millis_since(job.started_at) / 1000)),
+        None => format!("{how} after {}", duration::format(job.finished_at.millis_since(job.started_at))),
     };
     (told, description)
 }
@@ -116,7 +116,7 @@ fn standing(state: &ClusterState, id: RunId, run: &Run) -> (State, String) {
     if let Some(error) = &run.error {
         return (State::Failure, error.to_string());
     }
-    let took = seconds(run.finished_at.millis_since(run.created_at) / 1000);
+    let took = duration::format(run.finished_at.millis_since(run.created_at));
     match outcome {
         Outcome::Succeeded => (State::Success, format!("succeeded in {took}")),
         Outcome::Skipped => (State::Success, "nothing to do".to_owned()),
@@ -142,14 +142,6 @@ fn culprits(state: &ClusterState, id: RunId, outcome: Outcome) -> String {
     }
 }
 
-fn seconds(all: u64) -> String {
-    match (all / 3600, all / 60 % 60, all % 60) {
-        (0, 0, seconds) => format!("{seconds}s"),
-        (0, minutes, seconds) => format!("{minutes}m {seconds}s"),
-        (hours, minutes, _) => format!("{hours}h {minutes}m"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,8 +149,8 @@ mod tests {
     #[test]
     fn times_are_short() {
         assert_eq!(
-            [0, 59, 60, 3599, 3600, 90_061].map(seconds),
-            ["0s", "59s", "1m 0s", "59m 59s", "1h 0m", "25h 1m"]
+            [0, 59, 60, 3599, 3600, 90_061].map(|seconds| duration::format(seconds * 1000)),
+            ["0ms", "59s", "1m00s", "59m59s", "1h00m", "1d01h"]
         );
     }
 }

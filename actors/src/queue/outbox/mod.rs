@@ -173,7 +173,7 @@ fn settle(lanes: &mut Lanes, begun: &mut BTreeSet<RunId>, sent: Sent) {
             lanes.done(sent.repo, sent.run);
         }
         How::Again { failure, why } => {
-            let pause = lanes.failed((sent.repo, sent.run), failure, rand::random(), Instant::now());
+            let pause = lanes.failed(sent.repo, sent.run, failure, rand::random(), Instant::now());
             tracing::info!(run = %sent.run, why, ?pause, "failed to send a commit status; trying again");
         }
     }

@@ -6,12 +6,13 @@ use std::io::{self, Seek};
 use std::path::Path;
 use std::time::Duration;
 
+use expansion::traced::blocking;
 use reqwest::{Client, Response, Url};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use crate::nodejs::unpack::unpack;
-use crate::nodejs::{Error, Libc, Options, Runtime, lists};
+use super::unpack::unpack;
+use super::{Error, Libc, Options, Runtime, lists};
 
 /// Maximum size of an archive, in bytes. Releases have about 60 MB.
 const MAX_ARCHIVE_BYTES: u64 = 200 * 1000 * 1000;
@@ -55,8 +56,7 @@ impl<'a> Download<'a> {
         let archive = self.newest().await?;
         let file = self.load(&archive).await?;
         let to = into.to_owned();
-        let unpacked = tokio::task::spawn_blocking(move || unpack(file, &to)).await;
-        unpacked.unwrap_or_else(|panicked| Err(io::Error::other(panicked))).map_err(|error| {
+        blocking(move || unpack(file, &to)).await.map_err(|error| {
             self.failed(&archive.url, format_args!("cannot unpack it into {}: {error}", into.display()))
         })
     }

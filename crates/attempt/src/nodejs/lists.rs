@@ -2,7 +2,7 @@
 
 use std::env::consts::ARCH;
 
-use crate::nodejs::Libc;
+use super::Libc;
 
 /// This machine's platform, as archives are named.
 pub(super) fn platform(libc: Libc) -> String {

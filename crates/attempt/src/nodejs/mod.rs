@@ -55,7 +55,7 @@ fn advice(name: &str) -> String {
 
 /// Shown as the name of its directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Runtime {
+pub(crate) struct Runtime {
     major: u16,
     libc: Libc,
 }

@@ -94,7 +94,8 @@ pub fn of_job(
     state: &ClusterState,
     job: JobId,
     facts: &Facts<'_>,
-    (secrets, variables): (&JobSecrets, &Variables),
+    secrets: &JobSecrets,
+    variables: &Variables,
 ) -> Result<Vec<(String, Value)>, String> {
     let variables: BTreeMap<_, _> = variables.iter().cloned().collect();
     let mut all = vec![("vars".to_owned(), json!(variables))];
@@ -120,7 +121,7 @@ pub fn of_job(
             // The calling job has no environment, so its expressions see only the repository's secrets. The
             // secrets of the called job's own environment take precedence over those that were passed.
             all.push(("secrets".to_owned(), context_of(&secrets.repository)));
-            let of_caller = given_secrets(&given, &all, (object_of(&secrets.environment), 0))?;
+            let of_caller = given_secrets(&given, &all, object_of(&secrets.environment), 0)?;
             all.pop();
             with_own_token(of_caller, secrets)
         }
@@ -185,7 +186,8 @@ const MAX_GIVEN: usize = 8 << 20;
 fn given_secrets(
     given: &Json,
     around: &[(String, Value)],
-    (mut secrets, level): (Object, usize),
+    mut secrets: Object,
+    level: usize,
 ) -> Result<Value, String> {
     let Json::Object(given) = given else { return Ok(Value::Object(secrets.into())) };
     if level > MAX_LEVELS {
@@ -195,7 +197,7 @@ fn given_secrets(
     if let Some(Json::Object(caller)) = given.get("") {
         for (name, value) in caller {
             let value = match name.as_str() {
-                "secrets" => given_secrets(value, around, (Object::default(), level + 1))?,
+                "secrets" => given_secrets(value, around, Object::default(), level + 1)?,
                 _ => from_json(&value.to_string())?,
             };
             contexts.insert(name, value);
@@ -292,7 +294,7 @@ mod tests {
         let own = own.map(|(name, value)| (name.to_owned(), value.map(str::to_owned)));
         let inputs = Value::object([("e", Value::text("callee"))]);
         let around = [("secrets", context_of(&own.into())), ("inputs", inputs)];
-        given_secrets(&given, &around.map(|(name, value)| (name.to_owned(), value)), (Object::default(), 0))
+        given_secrets(&given, &around.map(|(name, value)| (name.to_owned(), value)), Object::default(), 0)
     }
 
     #[test]

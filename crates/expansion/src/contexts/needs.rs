@@ -4,7 +4,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{ClusterState, Event, GroupSpec, Job, JobForm, JobId, Outcome, RepoId, Variables, limits};
+use domain::{ClusterState, Event, GroupSpec, Job, JobForm, JobId, Outcome, RepoId, Variables};
 use serde::{Deserialize, Serialize};
 use workflow::contexts::Facts;
 use workflow::expression::{Object, Value};
@@ -120,7 +120,9 @@ fn job_with_needs(state: &ClusterState, id: JobId) -> JobId {
 
 fn group_spec(state: &ClusterState, id: JobId) -> Option<GroupSpec> {
     matches!(state.jobs.get(&id)?.form, JobForm::Group { .. }).then_some(())?;
-    codec::decode(&state.specs.get(&id)?.0, limits::MAX_SPEC_BYTES).ok()
+    let spec = codec::job_spec(state, id);
+    spec.inspect_err(|error| tracing::warn!(job = %id, %error, "cannot read the specification of a job"))
+        .ok()?
 }
 
 /// The job's id in its own workflow file.

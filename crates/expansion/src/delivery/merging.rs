@@ -7,7 +7,7 @@ use git::{Error, Merged, Mirrors, Source, is_commit_id};
 use workflow::contexts;
 use workflow::expression::Value;
 
-use super::ending::is_closed;
+use super::failure::is_closed;
 use super::payloads::commit_at;
 
 /// Where forges name the commit that a merge has put on the base. A squash may have no other.

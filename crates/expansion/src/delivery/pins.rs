@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use workflow::Remote;
 use workflow::model::Pinned;
 
-use super::ending::Trouble;
+use super::failure::Trouble;
 use crate::published::Rules;
 
 pub struct Pins {

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-/// The pause after the first failed try. Each further failure doubles it.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(300);
+use common::Backoff;
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
 /// The pause before try `tries + 1`.
 pub fn pause(tries: u16) -> Duration {
-    let factor = 1u32 << tries.saturating_sub(1).min(16);
-    PAUSE_MIN.saturating_mul(factor).min(PAUSE_MAX)
+    BACKOFF.delay(tries.saturating_sub(1).into())
 }
 
 #[cfg(test)]
@@ -18,9 +17,9 @@ mod tests {
 
     #[test]
     fn pause_doubles_up_to_the_maximum() {
-        assert_eq!(pause(0), PAUSE_MIN);
-        assert_eq!(pause(1), PAUSE_MIN);
-        assert_eq!(pause(3), PAUSE_MIN * 4);
-        assert_eq!(pause(u16::MAX), PAUSE_MAX);
+        assert_eq!(pause(0), BACKOFF.first);
+        assert_eq!(pause(1), BACKOFF.first);
+        assert_eq!(pause(3), BACKOFF.first * 4);
+        assert_eq!(pause(u16::MAX), BACKOFF.limit);
     }
 }

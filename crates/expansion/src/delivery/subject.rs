@@ -6,7 +6,7 @@ use domain::{Event, EventKind};
 use git::{Error, Mirrors, Point, Source, is_commit_id};
 use workflow::contexts;
 
-use super::ending::{self, Trouble};
+use super::failure::{self, Trouble};
 
 pub(super) struct Subject {
     /// The full ref, which contains the commit. Empty if only the commit is known.
@@ -51,7 +51,7 @@ pub(super) async fn find(
 async fn of_pull_request(mirrors: &Mirrors, event: &Event, named: &Source) -> Result<Subject, Trouble> {
     let Point { git_ref, commit } = mirrors.ensure(named).await?;
     let is_own = event.has_foreign_head() || mirrors.is_seen(named, &commit).await?;
-    if !event.has_foreign_head() && !ending::is_closed(event) {
+    if !event.has_foreign_head() && !failure::is_closed(event) {
         if !is_own {
             return Err(on_no_branch(&commit));
         }

@@ -12,9 +12,11 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-pub use child::serve;
+use crate::traced::spawn_blocking;
 use process::{Conversation, Ending};
 use tasks::{AnyTask, Repository, Task};
+
+pub use child::serve;
 
 /// The only argument with which a program is started as the child. It must then call [`serve`].
 pub const CHILD_ARGUMENT: &str = "--expander";
@@ -92,7 +94,7 @@ impl Isolation {
     /// Dropping the future kills the child.
     pub async fn run<T: Task>(&self, task: T, repository: SharedRepository) -> Result<T::Output, Error> {
         let Some(children) = &self.children else {
-            let output = tokio::task::spawn_blocking(move || task.perform(&*repository));
+            let output = spawn_blocking(move || task.perform(&*repository));
             return output.await.map_err(|_| Error::Crashed(Crash::Unexpected));
         };
         let mut conversation = Conversation::new(encoded(task.into()).await?, repository);
@@ -116,7 +118,7 @@ impl Isolation {
 
 /// On a blocking thread, because a task may have megabytes.
 async fn encoded(task: AnyTask) -> Result<Vec<u8>, Error> {
-    let frame = tokio::task::spawn_blocking(move || match messages::excess(&task) {
+    let frame = spawn_blocking(move || match messages::excess(&task) {
         Some(bytes) => Err(Error::TooLarge(bytes)),
         None => messages::frame(&task).map_err(Error::Start),
     });

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::messages::{self, Header, Lookup, Request};
 use super::{CHILD_ARGUMENT, Crash, Error, SharedRepository};
+use crate::traced::spawn_blocking;
 
 /// A child waits this long for a lookup. It is then killed, and started again when the answer is there, so that a
 /// slow git server keeps no other task from running.
@@ -110,7 +111,7 @@ impl Conversation {
                 continue;
             }
             let (asked, repository) = (lookup.clone(), Arc::clone(&self.repository));
-            let mut answer = tokio::task::spawn_blocking(move || asked.answer(&*repository));
+            let mut answer = spawn_blocking(move || asked.answer(&*repository));
             let began = Instant::now();
             let answered = timeout(LOOKUP_TIMEOUT.min(left), &mut answer).await;
             left = left.saturating_sub(began.elapsed());

@@ -1,0 +1,165 @@
+//! Implements [`Work`] with the containers of an executor.
+
+use std::sync::{Arc, OnceLock};
+
+use containers::{Executor, Found};
+use domain::limits::MAX_CONTENTS;
+use domain::{AttemptId, Contents, Fence, RepoId, Run};
+use expansion::traced::spawn_blocking;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use git::Mirrors;
+use replication::ClusterStorage;
+use tokio_util::sync::CancellationToken;
+
+use crate::disk::directories;
+use crate::disk::trash::Trash;
+use crate::github_app::App;
+use crate::inputs::tokens;
+use crate::node::images::{self, PinnedImages};
+use crate::node::options::{Options, Published, Secrets};
+use crate::node::services::Parts;
+use crate::running;
+use crate::work::{Finished, Survivor, SurvivorsError, Task, Work};
+
+/// Runs attempts in containers. Cheap to clone.
+#[derive(Clone)]
+pub struct Containers(Arc<Parts>);
+
+impl Containers {
+    #[must_use]
+    pub fn new(
+        options: Options,
+        storage: ClusterStorage,
+        executor: Arc<dyn Executor>,
+        mirrors: Mirrors,
+    ) -> Self {
+        Self(Arc::new(Parts {
+            trash: Arc::new(Trash::new(&options.attempts, options.budget)),
+            pinned: PinnedImages::default(),
+            options,
+            replica: Arc::clone(&storage.parts().replica),
+            executor,
+            logs: storage.parts().logs.clone(),
+            blobs: storage.parts().blobs.clone(),
+            storage,
+            mirrors,
+            secrets: OnceLock::new(),
+            published: OnceLock::new(),
+            app: OnceLock::new(),
+        }))
+    }
+
+    /// Lets jobs use actions of other repositories. Only the first call has an effect.
+    #[must_use]
+    pub fn with_published(self, published: Published) -> Self {
+        self.0.published.get_or_init(|| published);
+        self
+    }
+
+    /// Gives jobs tokens of this GitHub App. Only the first call has an effect.
+    #[must_use]
+    pub fn with_app(self, app: App) -> Self {
+        self.0.app.get_or_init(|| app);
+        self
+    }
+
+    /// Sets where jobs get their secrets from. Call once, before the first attempt. Without it, jobs have no
+    /// secrets.
+    #[must_use]
+    pub fn with_secrets(self, secrets: Secrets) -> Self {
+        let first = self.0.secrets.set(secrets).is_ok();
+        debug_assert!(first, "secrets come from one place");
+        self
+    }
+}
+
+impl Work for Containers {
+    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+        running::run(Arc::clone(&self.0), task).boxed()
+    }
+
+    fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>> {
+        survivors(&self.0).boxed()
+    }
+
+    fn clean(&self, attempt: AttemptId, fence: Fence) -> BoxFuture<'_, ()> {
+        clean(&self.0, attempt, fence).boxed()
+    }
+
+    fn tidy(&self, slots: u16) -> BoxFuture<'_, ()> {
+        tidy(&self.0, slots).boxed()
+    }
+
+    fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        let evicting = images::keep_within_budget(&*self.0.executor, &self.0.pinned);
+        async move {
+            tokio::join!(self.0.trash.keep_empty(stop.clone()), stop.run_until_cancelled(evicting));
+        }
+        .boxed()
+    }
+
+    fn contents(&self) -> BoxFuture<'_, Option<Contents>> {
+        contents(&self.0).boxed()
+    }
+}
+
+/// Attempts that have a container on this node, or a prepared directory without a container.
+async fn survivors(parts: &Parts) -> Result<Vec<Survivor>, SurvivorsError> {
+    let failed = |why: String| SurvivorsError { why };
+    let containers = parts.executor.list().await.map_err(|e| failed(e.to_string()))?;
+    let of = |c: Found| Survivor { attempt: c.attempt, fence: c.fence, slot: c.slot };
+    let mut found: Vec<_> = containers.into_iter().map(of).collect();
+    let root = parts.options.attempts.clone();
+    let prepared = spawn_blocking(move || directories::prepared(&root)).await;
+    let prepared = prepared.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
+    found.extend(prepared.into_iter().map(|(attempt, fence)| Survivor { attempt, fence, slot: None }));
+    // Of two entries for the same attempt, keep the one with a slot.
+    found.sort_by_key(|s| (s.attempt, s.fence, s.slot.is_none()));
+    found.dedup_by_key(|s| (s.attempt, s.fence));
+    Ok(found)
+}
+
+async fn clean(parts: &Parts, attempt: AttemptId, fence: Fence) {
+    parts.end_container(attempt, fence).await;
+    let directory = parts.directory(attempt);
+    tokens::revoke(parts, &directory).await;
+    let trash = Arc::clone(&parts.trash);
+    let removed = spawn_blocking(move || directories::clear(&directory, fence, &trash)).await;
+    if !matches!(removed, Ok(Ok(()))) {
+        tracing::warn!(%attempt, ?removed, "cannot remove the directories of an attempt");
+    }
+}
+
+async fn tidy(parts: &Parts, slots: u16) {
+    if let Err(error) = parts.executor.forget_slots(slots).await {
+        tracing::warn!(%error, "cannot remove the networks of slots that no longer exist");
+    }
+    let used = |repo: RepoId| {
+        // Read the state now: it is newer than any mirror. A run can outlive its repository.
+        let state = parts.replica.state();
+        let of_it = |run: &Run| run.repo == Some(repo) && run.outcome.is_none();
+        state.repos.contains(&repo) || state.runs.iter().any(|(_, run)| of_it(run))
+    };
+    if let Some(beside) = parts.executor.beside()
+        && let Err(error) = beside.forget_volumes(&used).await
+    {
+        tracing::warn!(%error, "cannot remove volumes of deleted repositories");
+    }
+    match parts.mirrors.forget(used).await {
+        Ok(repos) if repos.is_empty() => {}
+        Ok(repos) => tracing::info!(?repos, "removed mirrors of deleted repositories"),
+        Err(error) => tracing::warn!(%error, "cannot remove mirrors of deleted repositories"),
+    }
+}
+
+async fn contents(parts: &Parts) -> Option<Contents> {
+    let names = parts.executor.images().await;
+    let names = names.inspect_err(|error| tracing::debug!(%error, "cannot list images")).ok()?;
+    let images = names.iter().filter_map(|name| workflow::image_hint(name)).take(MAX_CONTENTS).collect();
+    let (state, mirrors) = (parts.replica.state(), parts.mirrors.clone());
+    let sources = spawn_blocking(move || {
+        state.repos.iter().map(|(id, _)| *id).filter(|id| mirrors.has(*id)).take(MAX_CONTENTS).collect()
+    });
+    Some(Contents { images, sources: sources.await.ok()? })
+}

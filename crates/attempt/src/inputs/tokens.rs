@@ -1,0 +1,110 @@
+//! The tokens that a job gets from its forge and its node. A restarted node goes on with those that the job began with.
+
+use std::io;
+use std::path::Path;
+
+use domain::{AttemptId, Event, Resource};
+use expansion::contexts::urls;
+use expansion::traced::blocking;
+use forge::app::Permissions;
+use job_services::Access;
+use serde_json::Value as Json;
+
+use crate::disk::directories::Directories;
+use crate::disk::stored;
+use crate::github_app::App;
+use crate::node::services::Parts;
+use crate::node::toolkit;
+
+/// A token made for one job, or why making it failed. None if the forge gives this cluster no tokens for the repository.
+pub(crate) type MadeToken = Option<Result<String, String>>;
+
+pub(crate) struct Tokens {
+    pub(crate) forge: MadeToken,
+    pub(crate) toolkit: Option<Access>,
+}
+
+async fn known(root: &Path) -> io::Result<Option<MadeToken>> {
+    let root = root.to_owned();
+    blocking(move || stored::read(&root, stored::TOKEN)).await
+}
+
+/// The permissions in a job's contexts. Some levels can only read.
+fn permissions(contexts: &str, event: &Event) -> Permissions {
+    let contexts: Json = serde_json::from_str(contexts).unwrap_or_default();
+    let mut permissions: Permissions = match contexts.get("permissions") {
+        Some(stated) => serde_json::from_value(stated.clone()).unwrap_or_default(),
+        None => {
+            let limited = workflow::model::Permissions::limited();
+            limited
+                .levels()
+                .into_iter()
+                .map(|(name, level)| (name.to_owned(), level.as_str().to_owned()))
+                .collect()
+        }
+    };
+    if !event.may_use(Resource::WritingToken) {
+        permissions.values_mut().for_each(|level| "read".clone_into(level));
+    }
+    permissions
+}
+
+/// The tokens of the attempt with this directory.
+pub(crate) async fn obtain(parts: &Parts, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
+    let toolkit = toolkit::access(Directories::of(root.to_owned()));
+    let (forge, toolkit) = tokio::join!(forge_token(parts, attempt, root), toolkit);
+    Ok(Tokens { forge: forge?, toolkit: toolkit? })
+}
+
+async fn forge_token(parts: &Parts, attempt: AttemptId, root: &Path) -> io::Result<MadeToken> {
+    if let Some(known) = known(root).await? {
+        return Ok(known);
+    }
+    let Some((app, repository, wanted)) = asked_token(parts, attempt) else { return Ok(None) };
+    let made = app.token(&repository, &wanted).await.transpose();
+    let (root, copy) = (root.to_owned(), made.clone());
+    blocking(move || stored::write(&root, stored::TOKEN, &copy)).await?;
+    Ok(made)
+}
+
+/// Revokes the token of the attempt with this directory.
+pub(crate) async fn revoke(parts: &Parts, root: &Path) {
+    if let (Some(app), Ok(Some(Some(Ok(token))))) = (parts.app.get(), known(root).await) {
+        app.revoke(&token);
+    }
+}
+
+fn asked_token(parts: &Parts, attempt: AttemptId) -> Option<(&App, String, Permissions)> {
+    let (app, state) = (parts.app.get()?, parts.replica.state());
+    let run = state.runs.get(&attempt.job.run)?;
+    let repo = state.repos.get(&run.repo?).filter(|repo| app.serves(repo))?;
+    let contexts = state.contexts.get(&attempt.job).map(|text| &**text).unwrap_or_default();
+    Some((app, urls::repository(repo), permissions(contexts, &run.event)))
+}
+
+#[cfg(test)]
+mod tests {
+    use domain::EventKind;
+
+    use super::*;
+
+    #[test]
+    fn forks_only_read_and_files_decide_otherwise() {
+        let push = Event::of(EventKind::Push);
+        let fork = Event { from_fork: true, ..Event::of(EventKind::PullRequest) };
+        let of = |contexts, event: &Event| {
+            permissions(contexts, event)
+                .into_iter()
+                .map(|(name, level)| format!("{name}:{level}"))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(of("", &push), ["contents:read", "packages:read"]);
+        assert_eq!(of(r#"{"matrix": {}}"#, &fork), ["contents:read", "packages:read"]);
+        let stated = r#"{"permissions": {"contents": "write"}}"#;
+        assert_eq!(
+            (of(stated, &push), of(stated, &fork)),
+            (vec!["contents:write".to_owned()], vec!["contents:read".to_owned()])
+        );
+        assert!(of(r#"{"permissions": {}}"#, &push).is_empty());
+    }
+}

@@ -1,0 +1,167 @@
+//! What all attempts of a node share: executor, storage, mirrors and limits.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use containers::{ContainerId, Device, Executor, Found, FoundState, Part};
+use domain::settings::{
+    ARTIFACT_FILES, ARTIFACT_MIB, ARTIFACTS_REPOSITORY_MIB, CACHES_REPOSITORY_MIB, PUBLIC_URL,
+};
+use domain::{AttemptId, Event, Fence, JobId, Resource};
+use expansion::contexts::environment::WORKSPACE;
+use git::Mirrors;
+use raft_store::replica::SharedReplica;
+use replication::ClusterStorage;
+use storage::artifacts::Limits;
+use storage::blobs::Blobs;
+use storage::logs::LogStore;
+
+use super::devices::DeviceError;
+use super::images::PinnedImages;
+use super::options::{Options, Published, Secrets};
+use crate::disk::directories::{AROUND, TEMP_MOUNT};
+use crate::disk::trash::Trash;
+use crate::github_app::App;
+
+/// Where the cluster has agreed on a limit, its value replaces the one in `options`.
+pub(crate) struct Parts {
+    pub(crate) options: Options,
+    pub(crate) replica: SharedReplica,
+    pub(crate) executor: Arc<dyn Executor>,
+    pub(crate) logs: LogStore,
+    pub(crate) blobs: Blobs,
+    pub(crate) storage: ClusterStorage,
+    pub(crate) mirrors: Mirrors,
+    pub(crate) trash: Arc<Trash>,
+    pub(crate) pinned: PinnedImages,
+    pub(crate) secrets: OnceLock<Secrets>,
+    pub(crate) published: OnceLock<Published>,
+    pub(crate) app: OnceLock<App>,
+}
+
+impl Parts {
+    pub(crate) fn directory(&self, attempt: AttemptId) -> PathBuf {
+        self.logs.attempt_dir(attempt)
+    }
+
+    /// The path at which the job sees a directory of this machine.
+    pub(crate) fn seen(&self, directory: &Path, inside: &str) -> String {
+        self.executor.seen(directory, inside).to_string_lossy().into_owned()
+    }
+
+    pub(crate) fn artifact_limits(&self) -> Limits {
+        let (state, own) = (self.replica.state(), self.options.artifacts);
+        Limits {
+            files: state.agreed(&ARTIFACT_FILES).unwrap_or(own.files),
+            bytes: state.agreed(&ARTIFACT_MIB).map_or(own.bytes, |mib| mib << 20),
+        }
+    }
+
+    pub(crate) fn artifacts_quota(&self) -> Option<u64> {
+        let agreed = self.replica.state().agreed(&ARTIFACTS_REPOSITORY_MIB);
+        agreed.map_or(self.options.artifacts_quota, |mib| (mib > 0).then_some(mib << 20))
+    }
+
+    /// Caches beyond this size are deleted, so the largest value of any member counts.
+    pub(crate) fn caches_quota(&self) -> u64 {
+        self.options.caches_bytes.max(self.replica.state().largest(&CACHES_REPOSITORY_MIB) << 20)
+    }
+
+    pub(crate) fn public_url(&self) -> String {
+        self.replica.state().agreed(&PUBLIC_URL).unwrap_or_else(|| self.options.public_url.clone())
+    }
+
+    pub(crate) fn devices(&self, job: JobId, event: &Event) -> Result<BTreeSet<Device>, DeviceError> {
+        let find = |(kind, id): (Arc<str>, Arc<str>)| {
+            let offered = self.options.devices.get(&kind);
+            match offered.and_then(|offered| Some((offered.devices.get(&id)?, offered.forks))) {
+                None => Err(DeviceError::Removed { kind, id }),
+                Some((_, false)) if !event.may_use(Resource::Devices) => Err(DeviceError::Fork { kind }),
+                Some((device, _)) => Ok(device.clone()),
+            }
+        };
+        let state = self.replica.state();
+        state.devices.get(&job).into_iter().flat_map(|all| all.iter().cloned()).map(find).collect()
+    }
+
+    /// The job's own container of an attempt with this fence.
+    pub(crate) async fn container(
+        &self,
+        attempt: AttemptId,
+        fence: Fence,
+    ) -> Result<Option<Found>, containers::Error> {
+        let all = self.executor.list().await?;
+        let same =
+            |found: &Found| found.attempt == attempt && found.fence == fence && found.part == Part::Job;
+        let mut found = all.into_iter().find(same);
+        // The engine goes on with a start that a killed process of this node has asked for.
+        if let Some(found) = found.as_mut().filter(|found| found.state == FoundState::Created)
+            && self.executor.has_started(&found.id).await?
+        {
+            found.state = FoundState::Running;
+        }
+        Ok(found)
+    }
+
+    /// Removes all containers of an attempt, including services and steps. Retries until the executor
+    /// answers.
+    pub(crate) async fn end_container(&self, attempt: AttemptId, fence: Fence) {
+        while let Err(error) = self.try_to_end(attempt, fence, |_| true).await {
+            tracing::warn!(%attempt, %error, "cannot remove the container of an attempt yet; its slot stays taken");
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Ends all containers of an attempt except the job's own. Retries until the executor answers.
+    pub(crate) async fn end_beside(&self, attempt: AttemptId, fence: Fence) {
+        while let Err(error) = self.try_to_end(attempt, fence, |part| *part != Part::Job).await {
+            tracing::warn!(%attempt, %error, "cannot remove the services of an attempt yet; its slot stays taken");
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// A stopped container that cannot be removed is harmless, and is left to the next start of this node.
+    pub(crate) async fn try_to_end(
+        &self,
+        attempt: AttemptId,
+        fence: Fence,
+        which: impl Fn(&Part) -> bool,
+    ) -> Result<(), containers::Error> {
+        let mut all = self.executor.list().await?;
+        // The job's container shares the network of its engine. Podman removes the engine only after it.
+        all.sort_by_key(|found| found.part == Part::Engine);
+        let same = |found: &Found| found.attempt == attempt && found.fence == fence && which(&found.part);
+        for found in all.into_iter().filter(same) {
+            if found.part == Part::Engine && found.state == FoundState::Running {
+                self.give_back(&found.id).await;
+            }
+            if found.part == Part::Engine && !which(&Part::Job) {
+                self.executor.stop(&found.id, Duration::ZERO).await?;
+                continue;
+            }
+            match self.executor.remove(&found.id).await {
+                Err(error) if found.state == FoundState::Running => return Err(error),
+                Err(error @ containers::Error::Unreachable(_)) => return Err(error),
+                Err(error) => {
+                    tracing::warn!(%attempt, %error, "cannot remove a stopped container; retrying at the next start of this node");
+                }
+                Ok(()) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes ownership of the files that the containers of a job's engine wrote, so that this process can delete
+    /// them. Call this before the engine is removed.
+    pub(crate) async fn give_back(&self, engine: &ContainerId) {
+        let Some(beside) = self.executor.beside() else { return };
+        if let Err(error) = beside.give_back(engine, &[WORKSPACE, AROUND, TEMP_MOUNT]).await {
+            tracing::warn!(id = engine.0, %error, "cannot take back the files of a job's Docker engine");
+        }
+    }
+}
+
+/// Delay before asking an executor again that did not answer.
+pub(crate) const RETRY: Duration = Duration::from_secs(1);

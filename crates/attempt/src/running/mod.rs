@@ -1,0 +1,151 @@
+//! Runs an attempt: starts it ([`start`]), follows it ([`follow`]), and stores its results ([`results`]).
+
+mod actions;
+mod attempt;
+mod engine;
+mod follow;
+mod lookups;
+mod node_steps;
+mod pausing;
+mod permit;
+mod results;
+mod services;
+mod start;
+
+use std::sync::Arc;
+
+use containers::Error;
+use domain::{Annotation, JobId, Level, Outcome, limits};
+use expansion::contexts;
+use expansion::traced::blocking;
+use faults::Point;
+use futures::FutureExt;
+
+use crate::node::services::Parts;
+use crate::node::toolkit;
+use crate::steps::outcome::{Cause, conclude};
+use crate::work::{Finished, Task};
+use attempt::{Life, NoStart};
+
+/// Runs an attempt with its services. Ad hoc jobs have none.
+pub(crate) async fn run(parts: Arc<Parts>, task: Task) -> Finished {
+    let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
+    let caches = contexts::cache_access(&parts.replica.state(), attempt.job);
+    let mut server = None;
+    if let Some(caches) = caches {
+        let parts = Arc::clone(&parts);
+        match blocking(move || toolkit::start(&parts, attempt, fence, caches)).await {
+            Ok(started) => server = started,
+            // Its container may be running, and may not need them.
+            Err(error) if task.adopted => {
+                tracing::warn!(%attempt, %error, "cannot restart the cache and artifact services of a job")
+            }
+            Err(error) => {
+                return Finished::bare(
+                    Outcome::Lost,
+                    format!("cannot start the job's cache and artifact services: {error}"),
+                );
+            }
+        }
+    }
+    let mut finished = open_and_run(parts, task).boxed().await;
+    if let Some(server) = server
+        && let Some(Some(warning)) = kill.run_until_cancelled(server.finish()).await
+    {
+        tracing::warn!(%attempt, warning, "a job lost a part of its build cache");
+        annotate(&mut finished.annotations, warning);
+    }
+    finished
+}
+
+/// Runs an attempt. When this returns, nothing of the attempt runs any more, so it may be given to another
+/// node.
+async fn open_and_run(parts: Arc<Parts>, task: Task) -> Finished {
+    let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
+    match Life::open(Arc::clone(&parts), task).await {
+        Ok(running) => run_to_end(running).await,
+        Err(finished) => {
+            if adopted {
+                parts.end_container(attempt, fence).await;
+            }
+            finished
+        }
+    }
+}
+
+async fn run_to_end(mut owned: Life) -> Finished {
+    let running = &mut owned;
+    let (outcome, reason) = match start::start_container(running).await {
+        Ok((id, still)) => {
+            faults::at(Point::Started).await;
+            let end = follow::follow_container(running, &id, still).await;
+            if end.0 == Outcome::Failed {
+                engine::log_early_exit(running).await;
+            }
+            if running.has_other_containers() {
+                running.parts.end_beside(running.task.attempt, running.task.fence).await;
+            }
+            end
+        }
+        Err(NoStart::Ended(outcome, reason)) => conclude_failed_start(running, outcome, reason).await,
+        Err(NoStart::Gone) => {
+            running.parts.end_container(running.task.attempt, running.task.fence).await;
+            let trouble = lookups::drain(running).await.err();
+            conclude_gone(running, trouble)
+        }
+    };
+    if outcome == Outcome::Cancelled
+        && let Some(by) = preempted_by(running).await
+    {
+        let line = format!("preempted by job {by}, which has a higher priority; this job will run again");
+        running.tap.say(0, &line).await;
+    }
+    results::store(owned, outcome, reason).await
+}
+
+/// The job for which this attempt was stopped. None if the attempt's own job was cancelled.
+async fn preempted_by(running: &Life) -> Option<JobId> {
+    let (replica, id) = (&running.parts.replica, running.task.attempt.job);
+    let is_preemptible = replica.state().jobs.get(&id)?.requirements().preemptible;
+    if is_preemptible && !replica.state().must_stop(id) {
+        // The leader's order to stop can arrive before the log entry that caused it.
+        running.task.kill.run_until_cancelled(replica.current()).await?.ok()?;
+    }
+    let state = replica.state();
+    state.jobs.get(&id).filter(|job| !job.cancel_requested).and(state.preempted.get(&id).copied())
+}
+
+/// Ends an attempt whose start failed. If a start was requested, the container may have run all the same.
+async fn conclude_failed_start(running: &mut Life, outcome: Outcome, reason: String) -> (Outcome, String) {
+    if running.exposed {
+        running.parts.end_container(running.task.attempt, running.task.fence).await;
+        let trouble = lookups::drain(running).await.err();
+        if running.tap.lead().is_some_and(|lead| lead.end.is_some()) {
+            let wanted = match (running.task.kill.is_cancelled(), running.task.cancel.is_cancelled()) {
+                (true, _) => Some(Cause::Killed),
+                (false, true) => Some(Cause::Cancelled),
+                (false, false) => None,
+            };
+            return conclude_gone(running, trouble.or(wanted));
+        }
+    }
+    // The engine's message may quote values that were computed from secrets.
+    let reason = running.tap.masked(&reason);
+    running.tap.say(0, &reason).await;
+    (outcome, reason)
+}
+
+/// The result of an attempt whose container no longer exists.
+fn conclude_gone(running: &mut Life, cause: Option<Cause>) -> (Outcome, String) {
+    let gone = Err(Error::Gone(String::new()));
+    conclude(cause, running.said(), &gone, running.asked(), running.given.size)
+}
+
+/// Adds a warning if the job's own annotations leave room for it.
+fn annotate(all: &mut Vec<Annotation>, message: String) {
+    let bytes: usize = all.iter().map(|one| one.message.len() + one.title.len() + one.file.len()).sum();
+    if all.len() < limits::MAX_ANNOTATIONS && bytes + message.len() <= limits::MAX_ANNOTATION_BYTES {
+        let (title, file) = Default::default();
+        all.push(Annotation { level: Level::Warning, message, title, file, line: 0, column: 0, step: 0 });
+    }
+}

@@ -1,0 +1,108 @@
+//! Expands one delivery and proposes the result: its runs, its end, or a later retry.
+
+use std::sync::Arc;
+
+use domain::{ClusterState, Command, Delivery, DeliveryId, DeliveryState, Fence, Refusal, Reply, Timestamp};
+use raft_store::replica::{ProposeError, SharedReplica};
+use tracing::{Instrument, error_span};
+
+use super::commands::{ended, expanded, with_one_run};
+use super::failure::{self, Trouble, failed};
+use super::reader;
+use super::retry::pause;
+use super::runs::Read;
+use super::sources::Sources;
+use crate::clock;
+
+/// How many times the runs of a delivery are created, if other deliveries take their run numbers first.
+const MAX_TRIES: usize = 5;
+
+pub async fn expand(replica: &SharedReplica, sources: &Sources, id: DeliveryId, fence: Fence) {
+    let state = replica.state();
+    let Some(delivery) = state.deliveries.get(&id).cloned() else { return };
+    if !matches!(delivery.state, DeliveryState::Expanding { fence: present, .. } if present == fence) {
+        return;
+    }
+    let repo = state.repos.get(&delivery.repo);
+    let name = repo.map(|repo| repo.name.to_string());
+    // The span has the level of errors, so that the ids are in the log whatever its level.
+    let span = error_span!(parent: None, "delivery", %id, repo = name.as_deref());
+    let expansion = async {
+        let read = reader::read(&state, sources, &delivery).await;
+        propose_runs(replica, state, id, fence, &delivery, &read, name.as_deref()).await;
+    };
+    expansion.instrument(span).await;
+}
+
+/// Creates and proposes the runs, and does so again if other deliveries have taken their numbers.
+async fn propose_runs(
+    replica: &SharedReplica,
+    mut state: Arc<ClusterState>,
+    id: DeliveryId,
+    fence: Fence,
+    delivery: &Delivery,
+    read: &Result<Read, Trouble>,
+    name: Option<&str>,
+) {
+    for _ in 0..MAX_TRIES {
+        let command = match expanded(id, fence, read, &state, delivery.repo)
+            .await
+            .or_else(|trouble| ended(trouble, id, fence, delivery, now(replica)))
+        {
+            Ok(command) => command,
+            Err(reason) => return defer(replica, delivery, id, fence, reason).await,
+        };
+        let runs = if let Command::ExpandDelivery { runs, .. } = &command { runs.len() } else { 0 };
+        let instead = with_one_run(&command);
+        match replica.propose(command).await {
+            // The second means that another run has the numeric form of an id.
+            Ok(Reply::Refused(Refusal::NumbersTaken { .. } | Refusal::AlreadyDone { .. })) => {
+                if let Err(error) = replica.current().await {
+                    tracing::debug!(delivery = %id, %error, "cannot read the current run numbers");
+                }
+                state = replica.state();
+                continue;
+            }
+            Ok(Reply::Refused(refusal)) => {
+                tracing::warn!(delivery = %id, %refusal, "the expansion of a delivery was refused")
+            }
+            Ok(_) => {
+                tracing::info!(delivery = %id, repo = name, runs, "expanded a delivery");
+            }
+            // Trying again would not help, so create a failed run.
+            Err(error @ ProposeError::TooLarge { .. }) => {
+                let why = failure::too_much(error);
+                if let Some(said) = instead.map(|of| of(failed("workflows", &why)))
+                    && let Err(error) = replica.propose(said).await
+                {
+                    tracing::warn!(delivery = %id, %error, "cannot report that an expansion failed");
+                }
+            }
+            // The leader orders the expansion again.
+            Err(error) => tracing::debug!(delivery = %id, %error, "cannot report an expansion yet"),
+        }
+        return;
+    }
+    let reason = "other deliveries of the repository took the numbers of its runs".to_owned();
+    defer(replica, delivery, id, fence, reason).await;
+}
+
+/// The later of this node's clock and the cluster's time, because the result is compared with the cluster's
+/// time.
+fn now(replica: &SharedReplica) -> Timestamp {
+    clock::now().max(replica.state().now)
+}
+
+async fn defer(replica: &SharedReplica, of: &Delivery, delivery: DeliveryId, fence: Fence, reason: String) {
+    tracing::warn!(%delivery, reason, "a delivery cannot be expanded now");
+    let not_before = now(replica).plus_millis(pause(of.tries).as_millis() as u64);
+    let command = Command::DeferDelivery { delivery, fence, reason, not_before };
+    match replica.propose(command).await {
+        Ok(Reply::Refused(refusal)) => {
+            tracing::warn!(%delivery, %refusal, "the deferral of a delivery was refused")
+        }
+        Ok(_) => {}
+        // The leader orders the expansion again.
+        Err(error) => tracing::debug!(%delivery, %error, "cannot defer a delivery"),
+    }
+}
