@@ -150,7 +150,7 @@ async fn secrets_are_available_and_never_shown() {
 
 #[tokio::test]
 async fn undecryptable_secret_fails_only_the_jobs_that_use_it() {
-    let given = |_: &ClusterState, _: (RepoId, JobId), _: &Event| {
+    let given = |_: &ClusterState, _: RepoId, _: JobId, _: &Event| {
         let (name, repo) = ("GONE".to_owned(), "team/demo".to_owned());
         let gone = Unavailable::Sealed { name: name.clone(), repo, source: Unopened::UnknownKey };
         let repository = [("TOKEN".to_owned(), Ok("hunter2!".to_owned())), (name, Err(gone))].into();

@@ -105,7 +105,7 @@ pub(crate) struct Lead {
     /// Total paused time up to the last frame.
     paused_ms: u64,
     /// What was told does not fit to what was ordered.
-    astray: Option<String>,
+    mismatch: Option<String>,
 }
 
 impl Lead {
@@ -132,7 +132,7 @@ impl Lead {
             at: Timestamp(0),
             joined: None,
             paused_ms: 0,
-            astray: None,
+            mismatch: None,
         }
     }
 
@@ -159,7 +159,7 @@ impl Lead {
                 Some(Noted::Action(step, found)) => self.course.read(step, found),
                 None => {
                     let why = "the journal was written by a later release of this node and cannot be read";
-                    self.astray.get_or_insert_with(|| why.to_owned());
+                    self.mismatch.get_or_insert_with(|| why.to_owned());
                 }
             },
             Event::Told(frame) => self.frame(frame),
@@ -211,15 +211,15 @@ impl Lead {
     fn look_astray(&mut self, told: u16) {
         if let Some(open) = self.order.as_ref().filter(|open| open.step != told) {
             let (told, ordered) = (told + 1, open.step + 1);
-            self.astray.get_or_insert(format!(
+            self.mismatch.get_or_insert(format!(
                 "step {told} ran where step {ordered} was expected: the job's secrets or other inputs have changed since it started"
             ));
         }
     }
 
     /// Why this node cannot continue the job, if so.
-    pub(crate) fn astray(&self) -> Option<&str> {
-        self.astray.as_deref()
+    pub(crate) fn mismatch(&self) -> Option<&str> {
+        self.mismatch.as_deref()
     }
 
     fn over(

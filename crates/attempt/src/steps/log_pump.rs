@@ -147,7 +147,7 @@ impl Tap {
             inner.is_replaying = false;
             // Check this only here. Later, a mismatch can only come from data that the job itself wrote into
             // its spool.
-            match inner.lead.astray() {
+            match inner.lead.mismatch() {
                 Some(why) => Err(panicked(why.to_owned())),
                 None => Ok(inner),
             }

@@ -48,7 +48,7 @@ impl AtCommit {
 
     /// Why an action or a file could not be read now.
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        self.pins.trouble()
+        self.pins.transient_error()
     }
 
     /// Whether any file that was read contains this word, in any case.

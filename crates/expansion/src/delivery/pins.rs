@@ -22,15 +22,15 @@ pub struct Pins {
     /// By repository and ref. All runs of a delivery use the same commits.
     known: Mutex<HashMap<String, Pinned>>,
     /// Why an action could not be looked up now. The runs must then be created again later.
-    trouble: Mutex<Option<Trouble>>,
+    transient_error: Mutex<Option<Trouble>>,
     runtime: Handle,
 }
 
 impl Pins {
     /// Must be called inside a Tokio runtime.
     pub fn new(mirrors: Mirrors, rules: Arc<Rules>, shared: Vec<CloneUrl>) -> Self {
-        let (known, trouble) = (Mutex::default(), Mutex::default());
-        Self { mirrors, rules, shared, known, trouble, runtime: Handle::current() }
+        let (known, transient_error) = (Mutex::default(), Mutex::default());
+        Self { mirrors, rules, shared, known, transient_error, runtime: Handle::current() }
     }
 
     pub fn pin(&self, at: &Remote) -> Pinned {
@@ -49,7 +49,7 @@ impl Pins {
 
     fn look_up(&self, at: &Remote) -> Pinned {
         // The runs are dropped anyway, and each lookup may take as long as the one that failed.
-        if self.trouble().is_some() {
+        if self.transient_error().is_some() {
             return Pinned::Unknown;
         }
         let repository = match self.rules.repository(at, &self.shared) {
@@ -85,22 +85,22 @@ impl Pins {
         if matches!(error, Error::NoSuchCommit { .. }) {
             why += "; if the repository is private, register it and name this one with `--share-with` (runs for forks cannot use it)";
         }
-        if let trouble @ (Trouble::Outside(_) | Trouble::Broken(_)) = Trouble::from(error) {
-            self.trouble.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(trouble);
+        if let transient_error @ (Trouble::Outside(_) | Trouble::Broken(_)) = Trouble::from(error) {
+            self.transient_error.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(transient_error);
         }
         why
     }
 
     /// Why a server could not be asked.
     pub fn outage(&self) -> Option<String> {
-        match self.trouble()? {
+        match self.transient_error()? {
             Trouble::Outside(why) | Trouble::Broken(why) => Some(why),
             Trouble::Missing(_) | Trouble::Never(_) => None,
         }
     }
 
     /// Why the runs cannot be created now. The next try looks everything up again.
-    pub(super) fn trouble(&self) -> Option<Trouble> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(super) fn transient_error(&self) -> Option<Trouble> {
+        self.transient_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
