@@ -9,7 +9,7 @@ use actors::root::{self, Parts};
 use actors::runner::{self, Sources};
 use actors::supervisor::Policy;
 use actors::{gateway, queue};
-use attempt::work::{Finished, Survivor, SurvivorsError, Task, Work};
+use attempt::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 use domain::{
     AttemptId, BootId, Capacity, Command, Fence, JobId, Labels, NodeFacts, NodeId, Outcome, Placement, Reply,
     Resources, RunId,
@@ -50,11 +50,11 @@ struct Slots {
 }
 
 impl Work for Slots {
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         self.ran.send_modify(|ran| ran.extend([(task.attempt, (task.slot, task.adopted))]));
         Box::pin(async move {
             task.kill.cancelled().await;
-            Finished::bare(Outcome::Lost, "killed")
+            AttemptResult::new(Outcome::Lost, "killed")
         })
     }
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use attempt::work::{Finished, Work};
+use attempt::work::{AttemptResult, Work};
 use domain::{Action, ClusterState, Event, JobId, JobSpec, Level, Outcome, RepoId, StepSpec};
-use expansion::job_secrets::{JobSecrets, Unavailable};
+use expansion::job_secrets::{JobSecrets, SecretError};
 use secrets::Unopened;
 
 use crate::support;
@@ -27,7 +27,7 @@ fn when(condition: &str, script: &str) -> StepSpec {
     StepSpec { condition: condition.to_owned(), ..run(script) }
 }
 
-fn outcomes(finished: &Finished) -> Vec<Outcome> {
+fn outcomes(finished: &AttemptResult) -> Vec<Outcome> {
     finished.steps.iter().filter_map(|step| step.outcome).collect()
 }
 
@@ -152,7 +152,7 @@ async fn secrets_are_available_and_never_shown() {
 async fn undecryptable_secret_fails_only_the_jobs_that_use_it() {
     let given = |_: &ClusterState, _: RepoId, _: JobId, _: &Event| {
         let (name, repo) = ("GONE".to_owned(), "team/demo".to_owned());
-        let gone = Unavailable::Sealed { name: name.clone(), repo, source: Unopened::UnknownKey };
+        let gone = SecretError::Sealed { name: name.clone(), repo, source: Unopened::UnknownKey };
         let repository = [("TOKEN".to_owned(), Ok("hunter2!".to_owned())), (name, Err(gone))].into();
         JobSecrets { repository, ..JobSecrets::default() }
     };
@@ -330,7 +330,8 @@ async fn job_can_be_cancelled_while_its_files_are_hashed() {
     let rig = Rig::new(Kind::Processes, 117, &job(steps));
     let rig = rig.graceful();
     let mut running = rig.begin(false);
-    let first = |told: &attempt::work::Told| told.steps.first().is_some_and(|step| step.outcome.is_some());
+    let first =
+        |told: &attempt::work::AttemptProgress| told.steps.first().is_some_and(|step| step.outcome.is_some());
     tokio::time::timeout(support::PATIENCE, running.told.wait_for(first)).await.unwrap().unwrap();
     running.cancel.cancel();
     let finished = running.end().await;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use attempt::work::{Finished, Work};
+use attempt::work::{AttemptResult, Work};
 use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found, FoundState};
 use domain::{Action, JobSpec, Outcome, StepSpec};
 use futures::FutureExt;
@@ -198,7 +198,7 @@ async fn kill_works_while_the_engine_does_not_answer() {
 }
 
 /// Stops the attempt's init from outside, as an engine does when it shuts down.
-async fn ended_from_outside(rig: &Rig) -> Finished {
+async fn ended_from_outside(rig: &Rig) -> AttemptResult {
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     let id = rig.containers().await[0].0.clone();

@@ -15,7 +15,7 @@ use actors::root::{self, Handle, Parts};
 use actors::runner::{Sources, reaper};
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
-use attempt::work::Finished;
+use attempt::work::AttemptResult;
 use domain::{
     Access, Artifact, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind,
     Fence, JobId, JobState, Labels, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
@@ -133,7 +133,7 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
     let (job, next) = (submit(&copy, 1, &[]), submit(&copy, 2, &[]));
     until_state(&copy, job, JobState::Running).await;
     let artifacts = vec![Artifact { name: String::new(), path: "a".to_owned(), size, digest }];
-    let finished = Finished { artifacts, ..Finished::bare(Outcome::Succeeded, "") };
+    let finished = AttemptResult { artifacts, ..AttemptResult::new(Outcome::Succeeded, "") };
     bench.begun.lock().unwrap()[&first(job)].1.send_replace(Some(finished));
     until_state(&copy, next, JobState::Running).await;
     assert_eq!(copy.state().jobs.get(&job).unwrap().state, JobState::Running);
@@ -284,11 +284,11 @@ async fn unowned_files_are_removed_only_when_the_state_is_recent() {
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
     let artifacts = vec![Artifact { name: String::new(), path: "a".to_owned(), size, digest }];
-    let finished = Finished { artifacts, ..Finished::bare(Outcome::Succeeded, "") };
+    let finished = AttemptResult { artifacts, ..AttemptResult::new(Outcome::Succeeded, "") };
     bench.begun.lock().unwrap()[&first(job)].1.send_replace(Some(finished));
     until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
     // Wait for the runner, because its cleanup changes the directory's age.
-    node.runners().empty().await;
+    node.runners().wait_until_idle().await;
     copy.cut_off.send_replace(true);
     let named = [old_log(dir.path(), first(job)), blobs.path(&digest)];
     age(&named[1]);

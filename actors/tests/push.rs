@@ -296,7 +296,7 @@ impl Node {
 
     /// Stops the node and checks that no container is left.
     async fn end(self) {
-        self.handle.runners().empty().await;
+        self.handle.runners().wait_until_idle().await;
         self.handle.shutdown().await;
         let label = format!("label=troupe.node={}", self.node);
         let listed = Process::new("docker").args(["ps", "-aq", "--filter", &label]).output();

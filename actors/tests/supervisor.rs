@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use actors::health::{Board, Standing, Trouble};
+use actors::health::{ActorProblem, Board, Standing};
 use actors::supervisor::{Child, Policy, Supervisor};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, watch};
@@ -90,10 +90,10 @@ async fn supervisors_end_up_to_the_root_after_too_many_restarts() {
     let (_, over) = Supervisor::start(policy.clone(), vec![child]).await.unwrap();
     tokio::time::timeout(PATIENCE, over).await.unwrap().unwrap();
     assert_eq!(*lives.borrow(), 3, "one start and two restarts; the supervisor above does not restart it");
-    let words = policy.board.last_words().unwrap();
+    let words = policy.board.fatal_failure().unwrap();
     assert_eq!(words, "fragile was restarted 2 times within 3600s and failed again; last failure: poked");
     let trouble = policy.board.trouble().unwrap();
-    assert!(matches!(&trouble, Trouble::GivenUp { child: "fragile", .. }), "{trouble:?}");
+    assert!(matches!(&trouble, ActorProblem::GivenUp { child: "fragile", .. }), "{trouble:?}");
     let inner = policy.board.standings().into_iter().find(|(name, _)| *name == "inner");
     assert_eq!(inner.unwrap().1, Standing::GivenUp { last: words });
 }
@@ -135,7 +135,7 @@ async fn board_shows_restarting_children_and_restart_storms() {
         let down = standing(&board, |standing| matches!(standing, Standing::Restarting { .. })).await;
         assert_eq!(down, Standing::Restarting { restarts: time, last: "told to end".to_owned() });
         let trouble = board.trouble().unwrap();
-        assert!(matches!(trouble, Trouble::Down { child: "mortal", .. }), "{trouble:?}");
+        assert!(matches!(trouble, ActorProblem::Down { child: "mortal", .. }), "{trouble:?}");
         let storm = time > 2;
         let last = "told to end".to_owned();
         let up = Standing::Running { restarts: time, storm, last };

@@ -44,7 +44,7 @@ pub enum Request {
 impl Request {
     /// The node on whose behalf the request speaks. For other requests the sender does not matter, because
     /// they are checked against the state.
-    pub(super) fn speaks_for(&self) -> Option<NodeId> {
+    pub(super) fn claimed_sender(&self) -> Option<NodeId> {
         match self {
             Self::Heartbeat { node, .. } => Some(*node),
             Self::Ping
@@ -60,7 +60,7 @@ impl Request {
 
 /// A request with the ticket of its sender.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Sealed {
+pub(super) struct TicketedRequest {
     /// The ticket that the receiver gave to the sender.
     pub ticket: u128,
     pub request: Request,

@@ -8,12 +8,12 @@ mod dispatcher;
 mod expansions;
 mod intents;
 mod leases;
-mod missed;
+mod missed_webhooks;
 mod notifier;
 mod outbox;
-mod pause;
 mod resealing;
 mod retention;
+mod retry;
 mod scheduler;
 mod supervisor;
 mod timer;
@@ -75,29 +75,29 @@ impl Default for Options {
 
 /// Receives heartbeats for the queue of the current term, if this node leads.
 #[derive(Clone, Default)]
-pub struct Desk {
-    present: Arc<Mutex<Option<Arc<Leases>>>>,
+pub struct HeartbeatReceiver {
+    current: Arc<Mutex<Option<Arc<Leases>>>>,
 }
 
-impl std::fmt::Debug for Desk {
+impl std::fmt::Debug for HeartbeatReceiver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Desk").field("leads", &self.present().is_some()).finish()
+        f.debug_struct("Desk").field("leads", &self.current().is_some()).finish()
     }
 }
 
-impl Desk {
-    fn present(&self) -> Option<Arc<Leases>> {
-        self.present.lock().unwrap_or_else(PoisonError::into_inner).clone()
+impl HeartbeatReceiver {
+    fn current(&self) -> Option<Arc<Leases>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn open(&self, leases: &Arc<Leases>) {
-        *self.present.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(leases));
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(leases));
     }
 
     /// Closes the queue of these leases. A later queue may be open by now.
     fn close(&self, leases: &Arc<Leases>) {
-        let mut present = self.present.lock().unwrap_or_else(PoisonError::into_inner);
-        present.take_if(|present| Arc::ptr_eq(present, leases));
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        current.take_if(|current| Arc::ptr_eq(current, leases));
     }
 
     /// Handles a heartbeat: renews the lease and records what the node holds.
@@ -112,7 +112,7 @@ impl Desk {
         holdings: Vec<Holding>,
         slots: u16,
     ) -> Outcome {
-        let leases = self.present().ok_or(Rejection::NotLeader)?;
+        let leases = self.current().ok_or(Rejection::NotLeader)?;
         if !replica.state().is_registered(node, boot) {
             return Err(Rejection::NotRegistered);
         }
@@ -134,29 +134,29 @@ impl Desk {
 
     /// Answers which nodes get no jobs now, and why.
     pub(crate) fn absences(&self, replica: &SharedReplica) -> Outcome {
-        let (leases, state) = (self.present().ok_or(Rejection::NotLeader)?, replica.state());
-        Ok(Answer::Absences(leases.with(|table, now| table.absences(&state, now))))
+        let (leases, state) = (self.current().ok_or(Rejection::NotLeader)?, replica.state());
+        Ok(Answer::Absences(leases.with_table(|table, now| table.absences(&state, now))))
     }
 
     /// Nodes with a valid lease, as this leader sees it. Empty when this node does not lead.
     #[must_use]
     pub fn live(&self) -> BTreeSet<NodeId> {
-        self.present().map(|leases| leases.live()).unwrap_or_default()
+        self.current().map(|leases| leases.live()).unwrap_or_default()
     }
 }
 
 /// Shared by the queue's actors.
 #[derive(Clone)]
-struct Shared {
+struct QueueContext {
     replica: SharedReplica,
     gateway: Gateway,
     options: Options,
     leases: Arc<Leases>,
 }
 
-impl Shared {
+impl QueueContext {
     /// For commit statuses and notifications, with the cluster's public URL.
-    fn outbox(&self) -> notify::Settings {
+    fn notify_settings(&self) -> notify::Settings {
         self.options.outbox.in_force(&self.replica.state())
     }
 }

@@ -11,33 +11,33 @@ use ractor::ActorProcessingErr;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
+use super::QueueContext;
 use crate::replica::ProposeError;
 use expansion::job_secrets::kept;
 use secrets::{Vault, sealed_with};
 
 /// Interval between checks for secrets sealed with another key.
-const CHECK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of secrets to open before proposing them.
-const BATCH: usize = 64;
+const MAX_BATCH: usize = 64;
 
 /// Secrets that these keys cannot open. They stay as they are.
 #[derive(Default)]
-struct Left {
+struct UnreadableSecrets {
     keys: Arc<[KeyId]>,
     secrets: HashSet<Sealed>,
 }
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut left = Left::default();
-    let mut tick = tokio::time::interval(CHECK_EVERY);
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut unreadable = UnreadableSecrets::default();
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             _ = tick.tick() => {}
         }
-        match stop.run_until_cancelled(reseal(&shared, &mut left)).await {
+        match stop.run_until_cancelled(reseal(&queue, &mut unreadable)).await {
             Some(Ok(0)) => {}
             Some(Ok(count)) => tracing::info!(count, "resealed secrets with the first key"),
             Some(Err(error)) => tracing::debug!(%error, "failed to reseal secrets; trying again"),
@@ -47,33 +47,33 @@ pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), A
 }
 
 /// Reseals secrets until none is left that can be. Returns how many.
-async fn reseal(shared: &Shared, left: &mut Left) -> Result<usize, ProposeError> {
+async fn reseal(queue: &QueueContext, unreadable: &mut UnreadableSecrets) -> Result<usize, ProposeError> {
     let mut count = 0;
     loop {
-        let commands = due(&shared.options.outbox.vault, &shared.replica.state(), left);
+        let commands = reseal_commands(&queue.options.outbox.vault, &queue.replica.state(), unreadable);
         if commands.is_empty() {
             return Ok(count);
         }
         for command in commands {
-            shared.replica.propose(command).await?;
+            queue.replica.propose(command).await?;
             count += 1;
         }
     }
 }
 
 /// The next secrets to reseal.
-fn due(vault: &Vault, state: &ClusterState, left: &mut Left) -> Vec<Command> {
+fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut UnreadableSecrets) -> Vec<Command> {
     let keys = vault.ids();
     let Some(first) = keys.first().copied().filter(|first| state.nodes_without(*first).is_empty()) else {
         return Vec::new();
     };
-    if left.keys != keys {
-        *left = Left { keys, ..Left::default() };
+    if unreadable.keys != keys {
+        *unreadable = UnreadableSecrets { keys, ..UnreadableSecrets::default() };
     }
     let mut found = Vec::new();
     for kept in kept(state) {
         let is_old = sealed_with(&kept.sealed.0).is_some_and(|key| key != first);
-        if !is_old || left.secrets.contains(kept.sealed) {
+        if !is_old || unreadable.secrets.contains(kept.sealed) {
             continue;
         }
         let opened = vault.open(kept.name, kept.purpose, &kept.sealed.0);
@@ -92,10 +92,10 @@ fn due(vault: &Vault, state: &ClusterState, left: &mut Left) -> Vec<Command> {
             Err(error) => {
                 let (repo, purpose) = (kept.name, kept.purpose);
                 tracing::warn!(%error, repo, ?purpose, "failed to open a secret; it keeps its old key");
-                left.secrets.insert(kept.sealed.clone());
+                unreadable.secrets.insert(kept.sealed.clone());
             }
         }
-        if found.len() == BATCH {
+        if found.len() == MAX_BATCH {
             break;
         }
     }
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn secrets_are_resealed_once_every_node_has_the_key() -> Result {
         let (old, both, new) = (vault(&["a"])?, vault(&["b", "a"])?, vault(&["b"])?);
-        let (mut state, mut left) = (ClusterState::default(), Left::default());
+        let (mut state, mut unreadable) = (ClusterState::default(), UnreadableSecrets::default());
         for command in [node(1)?, node(2)?].into_iter().chain(repository(&old)?) {
             done(&mut state, command);
         }
@@ -184,12 +184,12 @@ mod tests {
             Rule { repos, branches, pull_requests: false, on_failure: true, on_recovery: true, target };
         done(&mut state, PutRule { name: "chat".into(), rule });
         done(&mut state, AnnounceKeys { node: NodeId(1), keys: both.ids() });
-        assert_eq!(due(&both, &state, &mut left), [], "the other node may not have it");
+        assert_eq!(reseal_commands(&both, &state, &mut unreadable), [], "the other node may not have it");
         done(&mut state, AnnounceKeys { node: NodeId(2), keys: both.ids() });
-        let commands = due(&both, &state, &mut left);
-        assert_eq!((commands.len(), left.secrets.len()), (6, 1));
+        let commands = reseal_commands(&both, &state, &mut unreadable);
+        assert_eq!((commands.len(), unreadable.secrets.len()), (6, 1));
         commands.into_iter().for_each(|command| done(&mut state, command));
-        assert_eq!(due(&both, &state, &mut left), []);
+        assert_eq!(reseal_commands(&both, &state, &mut unreadable), []);
         let opened: Vec<_> =
             kept(&state).map(|one| new.open(one.name, one.purpose, &one.sealed.0).ok()).collect();
         let wanted = [

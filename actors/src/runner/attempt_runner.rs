@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use attempt::work::{Finished, Start, Task, Told};
+use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task};
 use domain::{AttemptId, AttemptReport, Fence};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
@@ -11,7 +11,7 @@ use tracing::{Instrument, Span, error_span};
 
 use super::execution;
 use super::messages::RunnerMessage;
-use super::shared::Shared;
+use super::shared::RunnerContext;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 
 /// Runs one attempt. If this actor stops before the attempt ends, the container keeps running and the next
@@ -25,7 +25,7 @@ pub(super) enum Duty {
         adopted: bool,
     },
     /// Report this end without running anything.
-    Conclude(Finished),
+    ReportEnd(AttemptResult),
     /// Report a result that was stored before a restart.
     Report(AttemptReport),
     /// Remove what is left of the attempt.
@@ -33,7 +33,7 @@ pub(super) enum Duty {
 }
 
 pub(super) struct Arguments {
-    pub shared: Shared,
+    pub shared: RunnerContext,
     pub attempt: AttemptId,
     pub fence: Fence,
     pub paused: bool,
@@ -67,13 +67,13 @@ impl Actor for Runner {
             paused: watch::channel(paused).0,
             cancel: CancellationToken::new(),
         };
-        let (progress, told) = watch::channel(Told::default());
+        let (progress, progress_updates) = watch::channel(AttemptProgress::default());
         let task = |slot, adopted| Task {
             attempt,
             fence,
             slot,
             adopted,
-            start: Start {
+            start: StartRequest {
                 replica: Arc::clone(&shared.replica),
                 node: shared.options.facts.node,
                 attempt,
@@ -88,9 +88,9 @@ impl Actor for Runner {
         match duty {
             Duty::Run { slot, adopted } => {
                 let task = task(slot, adopted);
-                state.run(execution::run_attempt(shared, task, told));
+                state.run(execution::run_attempt(shared, task, progress_updates));
             }
-            Duty::Conclude(finished) => state.run(execution::report_end(shared, attempt, fence, finished)),
+            Duty::ReportEnd(finished) => state.run(execution::report_end(shared, attempt, fence, finished)),
             Duty::Report(end) => state.run(execution::report_and_clean(shared, end)),
             Duty::Clean => state.run(async move { shared.work.clean(attempt, fence).await }),
         }

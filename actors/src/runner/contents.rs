@@ -6,14 +6,14 @@ use std::time::Duration;
 use domain::AnnounceContents;
 use ractor::ActorProcessingErr;
 
-use super::shared::Shared;
+use super::shared::RunnerContext;
 
 /// The least time between two checks, in heartbeats. Listing images is slow on an engine that has many.
 const PAUSE_HEARTBEATS: u32 = 5;
 /// An idle node checks this often, to notice images that somebody else has pulled or removed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
-pub(super) async fn announce(shared: Shared) -> Result<(), ActorProcessingErr> {
+pub(super) async fn announce(shared: RunnerContext) -> Result<(), ActorProcessingErr> {
     shared.until_announcements_are_accepted().await?;
     loop {
         let is_current = shared.options.facts.capacity.slots == 0 || update(&shared).await;
@@ -28,7 +28,7 @@ pub(super) async fn announce(shared: Shared) -> Result<(), ActorProcessingErr> {
 }
 
 /// Announces the contents if they have changed. Returns whether the state has them now.
-async fn update(shared: &Shared) -> bool {
+async fn update(shared: &RunnerContext) -> bool {
     let Some(contents) = shared.work.contents().await.map(Arc::new) else { return false };
     let node = shared.options.facts.node;
     let known = shared.replica.state().contents.get(&node).cloned().unwrap_or_default();

@@ -6,8 +6,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use attempt::report::{Reported, propose, remove_stored, report, store};
-use attempt::work::{Finished, Task, Told};
+use attempt::report::{ReportOutcome, propose, remove_stored, report, store};
+use attempt::work::{AttemptProgress, AttemptResult, Task};
 use domain::{AttemptId, AttemptReport, Command, Fence, FreeSlot, Outcome, Progress, Refusal};
 use expansion::traced::spawn_blocking;
 use faults::{Bug, Point};
@@ -17,15 +17,19 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::messages::SupervisorMessage;
-use super::shared::Shared;
+use super::shared::RunnerContext;
 use crate::metrics::ATTEMPTS;
 use crate::supervisor::panic_message;
 
-/// Most attempts have their copies by this time, and freeing the slot first would only cost a log entry.
+/// Most output is replicated within this time. Freeing the slot earlier would only cost an extra log entry.
 const FREE_SLOT_AFTER: Duration = Duration::from_millis(250);
 
 /// Runs an attempt, reports its end and cleans up.
-pub(super) async fn run_attempt(shared: Shared, task: Task, told: watch::Receiver<Told>) {
+pub(super) async fn run_attempt(
+    shared: RunnerContext,
+    task: Task,
+    progress_updates: watch::Receiver<AttemptProgress>,
+) {
     let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
     let work = Arc::clone(&shared.work);
     // The call itself may panic, not only the future that it returns.
@@ -37,30 +41,35 @@ pub(super) async fn run_attempt(shared: Shared, task: Task, told: watch::Receive
     let finished = tokio::select! {
         finished = work => finished,
         // This never returns. It only reports progress while the work runs.
-        never = report_progress(&shared, attempt, fence, told, &kill) => match never {},
+        never = report_progress(&shared, attempt, fence, progress_updates, &kill) => match never {},
     };
     let panicked = finished.is_err();
     let finished = finished.unwrap_or_else(|panic| {
-        let words = panic_message(&*panic).unwrap_or_default();
-        Finished::bare(Outcome::Failed, format!("the runner panicked: {words}"))
+        let message = panic_message(&*panic).unwrap_or_default();
+        AttemptResult::new(Outcome::Failed, format!("the runner panicked: {message}"))
     });
     if panicked {
         // Nothing watches a container that it may have started. Remove that before the end is reported.
         shared.work.clean(attempt, fence).await;
     }
     shared.attempt_ended.notify_one();
-    let finished = shared.corrected(attempt, finished);
+    let finished = shared.adjust_for_drain(attempt, finished);
     report_end(shared, attempt, fence, finished).await;
 }
 
 /// Stores an end on disk, reports it and cleans up.
-pub(super) async fn report_end(shared: Shared, attempt: AttemptId, fence: Fence, finished: Finished) {
+pub(super) async fn report_end(
+    shared: RunnerContext,
+    attempt: AttemptId,
+    fence: Fence,
+    finished: AttemptResult,
+) {
     tracing::info!(%attempt, outcome = finished.outcome.as_str(), reason = finished.reason, "an attempt is over");
     counter!(ATTEMPTS, "outcome" => finished.outcome.as_str()).increment(1);
-    let what = progress(finished);
+    let what = final_progress(finished);
     let end = AttemptReport { attempt, fence, node: shared.options.facts.node, what };
-    let (root, kept) = (shared.options.attempts.clone(), end.clone());
-    let written = spawn_blocking(move || store(&root, &kept)).await;
+    let (root, copy) = (shared.options.attempts.clone(), end.clone());
+    let written = spawn_blocking(move || store(&root, &copy)).await;
     if !matches!(written, Ok(Ok(()))) {
         // Report it anyway. If the node crashes before that, it finds the container again when it restarts.
         tracing::error!(%attempt, ?written, "cannot store a result on disk; reporting it anyway");
@@ -70,26 +79,26 @@ pub(super) async fn report_end(shared: Shared, attempt: AttemptId, fence: Fence,
 }
 
 /// Reports a stored result until it is applied, then cleans up.
-pub(super) async fn report_and_clean(shared: Shared, end: AttemptReport) {
+pub(super) async fn report_and_clean(shared: RunnerContext, end: AttemptReport) {
     let (attempt, fence) = (end.attempt, end.fence);
     let finish = copy_output(&shared, &end).await;
     let mut reported = propose(&shared.replica, attempt, finish).await;
-    if let Some(why) = unacceptable(&reported) {
+    if let Some(why) = permanent_rejection(&reported) {
         tracing::error!(%attempt, why, "the end was not accepted; reporting a failure instead");
-        reported = report(&shared.replica, replacement(end.clone(), &why)).await;
+        reported = report(&shared.replica, failure_report(end.clone(), &why)).await;
     }
     if faults::is(Bug::DoubleReport) {
         reported = report(&shared.replica, end).await;
     }
     match reported {
-        Reported::Applied => {}
-        Reported::Refused(refusal) => {
+        ReportOutcome::Applied => {}
+        ReportOutcome::Refused(refusal) => {
             tracing::warn!(%attempt, %refusal, "the end of an attempt was refused: it came too late")
         }
-        Reported::Unacceptable(why) => {
+        ReportOutcome::TooLarge(why) => {
             tracing::error!(%attempt, why, "cannot report the end of an attempt")
         }
-        Reported::Stopped => return,
+        ReportOutcome::Stopped => return,
     }
     faults::at(Point::Reported).await;
     shared.work.clean(attempt, fence).await;
@@ -101,7 +110,7 @@ pub(super) async fn report_and_clean(shared: Shared, end: AttemptReport) {
 }
 
 /// Waits for the copies of an attempt's output, and frees its slot meanwhile. Returns the command that ends it.
-async fn copy_output(shared: &Shared, end: &AttemptReport) -> Command {
+async fn copy_output(shared: &RunnerContext, end: &AttemptReport) -> Command {
     let AttemptReport { attempt, fence, node, .. } = *end;
     let mut finish = Box::pin(shared.options.storage.finish(end.clone()));
     if let Ok(command) = tokio::time::timeout(FREE_SLOT_AFTER, &mut finish).await {
@@ -123,68 +132,68 @@ async fn copy_output(shared: &Shared, end: &AttemptReport) -> Command {
 
 /// Why a report will never be accepted although the attempt still belongs to this node. The caller must
 /// report a different end, or the job would never end, or would run again and end in the same way.
-fn unacceptable(reported: &Reported) -> Option<String> {
+fn permanent_rejection(reported: &ReportOutcome) -> Option<String> {
     use Refusal::{NotFound, StaleFence, WrongState};
     match reported {
-        Reported::Unacceptable(why) => Some(why.clone()),
+        ReportOutcome::TooLarge(why) => Some(why.clone()),
         // Too late: the attempt has ended or belongs to another node.
-        Reported::Refused(NotFound { .. } | StaleFence { .. } | WrongState { .. }) => None,
-        Reported::Refused(refusal) => Some(refusal.to_string()),
-        Reported::Applied | Reported::Stopped => None,
+        ReportOutcome::Refused(NotFound { .. } | StaleFence { .. } | WrongState { .. }) => None,
+        ReportOutcome::Refused(refusal) => Some(refusal.to_string()),
+        ReportOutcome::Applied | ReportOutcome::Stopped => None,
     }
 }
 
 /// Replaces an end that was not accepted with a failure that is small enough to propose.
-fn replacement(end: AttemptReport, why: &str) -> AttemptReport {
+fn failure_report(end: AttemptReport, why: &str) -> AttemptReport {
     let (was, log_bytes) = match &end.what {
         Progress::Finished { outcome, log_bytes, .. } => (outcome.as_str(), *log_bytes),
         _ => ("not over", 0),
     };
     let reason = format!("its end ({was}) could not be reported: {why}");
-    let finished = Finished { log_bytes, ..Finished::bare(Outcome::Failed, reason) };
-    AttemptReport { what: progress(finished), ..end }
+    let finished = AttemptResult { log_bytes, ..AttemptResult::new(Outcome::Failed, reason) };
+    AttemptReport { what: final_progress(finished), ..end }
 }
 
-fn progress(finished: Finished) -> Progress {
-    let Finished { outcome, reason, steps, artifacts, log_bytes, outputs, annotations } = finished;
+fn final_progress(finished: AttemptResult) -> Progress {
+    let AttemptResult { outcome, reason, steps, artifacts, log_bytes, outputs, annotations } = finished;
     Progress::Finished { outcome, reason, steps, artifacts, log_bytes, outputs, annotations }
 }
 
 /// Reports progress while the attempt runs. Changes that arrive during a proposal are combined, and only the
 /// latest is sent. If a report is refused because the attempt no longer belongs to this node, kills it.
 async fn report_progress(
-    shared: &Shared,
+    shared: &RunnerContext,
     attempt: AttemptId,
     fence: Fence,
-    mut told: watch::Receiver<Told>,
+    mut progress_updates: watch::Receiver<AttemptProgress>,
     kill: &CancellationToken,
 ) -> std::convert::Infallible {
     let node = shared.options.facts.node;
-    let mut last = Told::default();
+    let mut last = AttemptProgress::default();
     loop {
-        let now = told.borrow_and_update().clone();
-        let mut news = Vec::new();
+        let now = progress_updates.borrow_and_update().clone();
+        let mut changes = Vec::new();
         if now.steps != last.steps {
-            news.push(Progress::Steps { steps: now.steps.clone() });
+            changes.push(Progress::Steps { steps: now.steps.clone() });
         }
         if let Some(since) = now.paused
             && since.is_some() != shared.replica.state().paused_attempts.contains(&attempt)
         {
-            news.push(since.map_or(Progress::Resumed, |at| Progress::Paused { at }));
+            changes.push(since.map_or(Progress::Resumed, |at| Progress::Paused { at }));
         }
-        for what in news {
+        for what in changes {
             let sent = report(&shared.replica, AttemptReport { attempt, fence, node, what }).await;
             match sent {
-                Reported::Applied => continue,
+                ReportOutcome::Applied => continue,
                 // For example too many steps. The attempt's end will say so.
-                Reported::Refused(Refusal::Invalid { .. }) => {}
-                Reported::Refused(_) => kill.cancel(),
-                Reported::Unacceptable(_) | Reported::Stopped => {}
+                ReportOutcome::Refused(Refusal::Invalid { .. }) => {}
+                ReportOutcome::Refused(_) => kill.cancel(),
+                ReportOutcome::TooLarge(_) | ReportOutcome::Stopped => {}
             }
             tracing::debug!(%attempt, ?sent, "progress report was not accepted");
         }
         last = now;
-        if told.changed().await.is_err() {
+        if progress_updates.changed().await.is_err() {
             // The work has ended and dropped its sender. The caller reports the end.
             std::future::pending::<()>().await;
         }

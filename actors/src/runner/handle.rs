@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use super::margin::Margin;
 use super::messages::SupervisorMessage;
 use super::options::Options;
-use super::shared::{Held, Shared, present};
+use super::shared::{ActiveRunner, RunnerContext, current_job_state};
 use crate::gateway::{Answer, Outcome as Reply, Rejection};
-use crate::mailbox::Directory;
+use crate::mailbox::AddressSlot;
 use crate::replica::SharedReplica;
 
 /// The runner supervisor refuses new orders while this many messages wait for it.
@@ -35,7 +35,7 @@ pub struct RunnerStatus {
 /// Sends orders to this node's runner supervisor. Clones share their state.
 #[derive(Clone)]
 pub struct Runners {
-    pub(super) shared: Shared,
+    pub(super) shared: RunnerContext,
     pub(super) ready: watch::Sender<bool>,
     pub(super) busy: watch::Sender<usize>,
 }
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Runners {
 impl Runners {
     #[must_use]
     pub fn new(replica: SharedReplica, work: Arc<dyn Work>, options: Options) -> Self {
-        let shared = Shared {
+        let shared = RunnerContext {
             replica,
             work,
             margin: Margin::new(options.margin),
@@ -60,7 +60,7 @@ impl Runners {
             drained: Arc::default(),
             traits_announced: Arc::default(),
             attempt_ended: Arc::default(),
-            supervisor: Directory::default(),
+            supervisor: AddressSlot::default(),
         };
         Self { shared, ready: watch::channel(false).0, busy: watch::channel(0).0 }
     }
@@ -74,7 +74,7 @@ impl Runners {
 
     #[must_use]
     pub fn statuses(&self) -> Vec<RunnerStatus> {
-        let status = |(attempt, held): (&AttemptId, &Held)| RunnerStatus {
+        let status = |(attempt, held): (&AttemptId, &ActiveRunner)| RunnerStatus {
             attempt: *attempt,
             since: held.since,
             waiting: held.runner.backlog().count(),
@@ -129,10 +129,10 @@ impl Runners {
     }
 
     /// Tells every runner what the local state says now. Safe to repeat.
-    pub(super) fn heed(&self) {
+    pub(super) fn sync_with_state(&self) {
         let (state, node) = (self.shared.replica.state(), self.shared.options.facts.node);
         for (attempt, held) in self.shared.active_runners().iter_mut() {
-            if present(&state, node, *attempt, held.fence).is_none() {
+            if current_job_state(&state, node, *attempt, held.fence).is_none() {
                 held.kill.cancel();
             }
             if state.must_stop(attempt.job) {
@@ -143,17 +143,17 @@ impl Runners {
     }
 
     /// Cancels all attempts once this node's drain deadline is over.
-    pub(super) fn end_drained(&self) {
+    pub(super) fn cancel_if_drained(&self) {
         if !self.shared.is_drained() {
             return;
         }
         let mut held = self.shared.active_runners();
         let mut running = held.values_mut().filter(|held| !held.cancelled).peekable();
         if running.peek().is_some() {
-            // `corrected` reads this when they end.
+            // `adjust_for_drain` reads this when they end.
             self.shared.drained.store(true, Ordering::Relaxed);
         }
-        let ended = running.map(Held::cancel).count();
+        let ended = running.map(ActiveRunner::cancel).count();
         if ended > 0 {
             tracing::info!(attempts = ended, "drain deadline reached: cancelling all attempts");
         }
@@ -161,7 +161,7 @@ impl Runners {
 
     /// Waits until no attempt has a runner here and no job is placed on this node. New ones may come unless
     /// the node drains.
-    pub async fn empty(&self) {
+    pub async fn wait_until_idle(&self) {
         let (mut busy, mut applied) = (self.busy.subscribe(), self.shared.replica.applied());
         let node = self.shared.options.facts.node;
         loop {

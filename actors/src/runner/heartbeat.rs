@@ -14,22 +14,23 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::handle::Runners;
-use super::margin::Reading;
+use super::margin::ClockReading;
 use crate::gateway::{Answer, CallError, Gateway, Rejection, Request};
 use crate::replica::{Leadership, ProposeError};
 
-/// After [`Beat::Again`] and [`Beat::Unknown`], the pause before the next heartbeat is divided by this.
+/// After [`HeartbeatOutcome::RetrySoon`] and [`HeartbeatOutcome::NotRegistered`], the pause before the next
+/// heartbeat is divided by this.
 const RETRY_DIVISOR: u32 = 8;
 
 /// The result of a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Beat {
+enum HeartbeatOutcome {
     /// The lease was renewed, or there is no leader.
     Done,
     /// The leader did not answer or has changed, or this was the first lease after a time without one.
-    Again,
+    RetrySoon,
     /// The leader does not know this process, which must register again.
-    Unknown,
+    NotRegistered,
 }
 
 pub(super) async fn run(
@@ -41,7 +42,7 @@ pub(super) async fn run(
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leadership = runners.shared.replica.leadership();
     // Register again after each restart of this task. Registration is idempotent.
-    let (mut registered, mut open) = (false, None);
+    let (mut registered, mut pending_since) = (false, None);
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -53,30 +54,30 @@ pub(super) async fn run(
         }
         let beat = async {
             if !registered {
-                registered = register(&runners, &mut open).await;
+                registered = register(&runners, &mut pending_since).await;
             }
             if !registered {
-                return Beat::Done;
+                return HeartbeatOutcome::Done;
             }
-            runners.heed();
-            runners.end_drained();
-            let beat = beat(&runners, &gateway).await;
-            registered = beat != Beat::Unknown;
+            runners.sync_with_state();
+            runners.cancel_if_drained();
+            let beat = send_heartbeat(&runners, &gateway).await;
+            registered = beat != HeartbeatOutcome::NotRegistered;
             beat
         };
         match stop.run_until_cancelled(beat).await {
             None => return Ok(()),
-            Some(Beat::Done) => {}
-            Some(Beat::Again | Beat::Unknown) => {
+            Some(HeartbeatOutcome::Done) => {}
+            Some(HeartbeatOutcome::RetrySoon | HeartbeatOutcome::NotRegistered) => {
                 tick.reset_after(runners.shared.options.heartbeat / RETRY_DIVISOR);
             }
         }
     }
 }
 
-/// Registers this node, so that it can get jobs, once its executor answers. `open` is when the first
+/// Registers this node, so that it can get jobs, once its executor answers. `pending_since` is when the first
 /// registration with an unknown result was sent.
-async fn register(runners: &Runners, open: &mut Option<Instant>) -> bool {
+async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> bool {
     if let Err(error) = runners.shared.work.survivors().await {
         tracing::warn!(%error, "cannot take jobs yet: the executor does not answer");
         return false;
@@ -85,26 +86,26 @@ async fn register(runners: &Runners, open: &mut Option<Instant>) -> bool {
         tracing::warn!("cannot take jobs yet: this machine was stalled recently, or its clock is slow");
         return false;
     }
-    let (facts, sent) = (runners.shared.options.facts.clone(), open.unwrap_or_else(Instant::now));
+    let (facts, sent) = (runners.shared.options.facts.clone(), pending_since.unwrap_or_else(Instant::now));
     match runners.shared.replica.propose(Command::RegisterNode(facts)).await {
         Ok(Reply::Refused(refusal)) => {
             tracing::error!(%refusal, "the cluster refused to register this node");
             false
         }
         Ok(_) => {
-            *open = None;
+            *pending_since = None;
             runners.shared.margin.restart_comparison();
             // The leader grants a lease with the first registration of a process, and only then. Adopted
             // attempts run on this lease at first.
             if !*runners.shared.registered.borrow() {
-                extend(runners, sent, runners.shared.options.first_lease);
+                extend_lease(runners, sent, runners.shared.options.first_lease);
             }
             runners.shared.registered.send_replace(true);
             true
         }
         Err(error) => {
             if error == ProposeError::Unknown {
-                *open = Some(sent);
+                *pending_since = Some(sent);
             }
             tracing::debug!(%error, "cannot register this node yet");
             false
@@ -114,8 +115,8 @@ async fn register(runners: &Runners, open: &mut Option<Instant>) -> bool {
 
 /// Extends the deadline by a lease that was requested at `sent`. The deadline never moves back, because an
 /// earlier grant stays valid.
-fn extend(runners: &Runners, sent: Instant, lease: Duration) {
-    let margin = runners.shared.margin.of(lease, Instant::now());
+fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
+    let margin = runners.shared.margin.for_lease(lease, Instant::now());
     let left = lease.saturating_sub(margin);
     if left.is_zero() {
         // Either the leader granted very little, because it may no longer lead, or the margin is too large.
@@ -131,12 +132,12 @@ fn extend(runners: &Runners, sent: Instant, lease: Duration) {
 }
 
 /// Sends one heartbeat to the current leader. Gives up when the leader changes.
-async fn beat(runners: &Runners, gateway: &Gateway) -> Beat {
+async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcome {
     let shared = &runners.shared;
     let mut leadership = shared.replica.leadership();
     let now = |l: &Leadership| l.leader.as_ref().map(|(id, _)| NodeId(*id));
     let leader = now(&leadership.borrow_and_update());
-    let Some(leader) = leader else { return Beat::Done };
+    let Some(leader) = leader else { return HeartbeatOutcome::Done };
     let (facts, holdings) = (&shared.options.facts, runners.holdings());
     let sent = Instant::now();
     let has_lease = || shared.deadline.borrow().is_some_and(|until| until > sent);
@@ -148,27 +149,27 @@ async fn beat(runners: &Runners, gateway: &Gateway) -> Beat {
     let request = Request::Heartbeat { node: facts.node, boot: facts.boot, holdings, slots };
     let answer = tokio::select! {
         answer = gateway.call(leader, request) => answer,
-        _ = leadership.wait_for(|l| now(l) != Some(leader)) => return Beat::Again,
+        _ = leadership.wait_for(|l| now(l) != Some(leader)) => return HeartbeatOutcome::RetrySoon,
     };
     match answer {
         Ok(Answer::Lease { granted_millis, term, clock_micros }) => {
             let leader = Duration::from_micros(clock_micros);
-            shared.margin.read(Reading { term, leader, sent, received: Instant::now() });
-            extend(runners, sent, Duration::from_millis(granted_millis));
+            shared.margin.record_reading(ClockReading { term, leader, sent, received: Instant::now() });
+            extend_lease(runners, sent, Duration::from_millis(granted_millis));
             // After a time without a lease, send another heartbeat soon to offer the slots again.
-            if offers || !has_lease() { Beat::Done } else { Beat::Again }
+            if offers || !has_lease() { HeartbeatOutcome::Done } else { HeartbeatOutcome::RetrySoon }
         }
         Ok(answer) => {
             tracing::warn!(?answer, "unexpected answer to a heartbeat");
-            Beat::Done
+            HeartbeatOutcome::Done
         }
         Err(CallError::Rejected { rejection: Rejection::NotRegistered, .. }) => {
             tracing::warn!("the leader does not know this process: registering again");
-            Beat::Unknown
+            HeartbeatOutcome::NotRegistered
         }
         Err(error) => {
             tracing::debug!(%leader, %error, "heartbeat failed");
-            Beat::Again
+            HeartbeatOutcome::RetrySoon
         }
     }
 }

@@ -21,27 +21,30 @@ use ractor::ActorProcessingErr;
 
 use crate::gateway::Gateway;
 use crate::supervisor::Child;
-use shared::Shared;
+use shared::RunnerContext;
 use supervisor::RunnerSupervisor;
 
 pub use expansion::delivery::Sources;
 pub use handle::{RunnerStatus, Runners};
 pub use options::Options;
 
-/// The children for this node's supervisor. The heart starts before the runners, which need its lease.
+/// The children for this node's supervisor. The heartbeat task starts before the runners, which need its lease.
 pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &Sources) -> Vec<Child> {
-    let (heart, of_runners) = ((runners.clone(), gateway.clone()), (runners.clone(), sources.clone()));
-    let (of_heed, work) = (runners.clone(), Arc::clone(&runners.shared.work));
-    let (of_reaper, margin) = (runners.clone(), runners.shared.margin.clone());
+    let (heartbeat_arguments, supervisor_arguments) =
+        ((runners.clone(), gateway.clone()), (runners.clone(), sources.clone()));
+    let (watched_runners, work) = (runners.clone(), Arc::clone(&runners.shared.work));
+    let (reaped_runners, margin) = (runners.clone(), runners.shared.margin.clone());
     vec![
-        Child::task("stalls", move |stop| Box::pin(margin::watch(margin.clone(), stop))),
-        Child::task("heed", move |stop| Box::pin(state_watcher::run(of_heed.clone(), stop))),
-        Child::task("heart", move |stop| Box::pin(heartbeat::run(heart.0.clone(), heart.1.clone(), stop))),
+        Child::task("stalls", move |stop| Box::pin(margin::measure_stalls(margin.clone(), stop))),
+        Child::task("heed", move |stop| Box::pin(state_watcher::run(watched_runners.clone(), stop))),
+        Child::task("heart", move |stop| {
+            Box::pin(heartbeat::run(heartbeat_arguments.0.clone(), heartbeat_arguments.1.clone(), stop))
+        }),
         Child::with_mailbox("runners", move |backlog| {
-            let (runners, sources) = of_runners.clone();
+            let (runners, sources) = supervisor_arguments.clone();
             (RunnerSupervisor, supervisor::Arguments { runners, sources, backlog })
         }),
-        Child::task("reaper", move |stop| Box::pin(reaper::run(of_reaper.clone(), stop))),
+        Child::task("reaper", move |stop| Box::pin(reaper::run(reaped_runners.clone(), stop))),
         Child::task("disk space", move |stop| {
             let work = Arc::clone(&work);
             Box::pin(async move {
@@ -54,7 +57,7 @@ pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &Sources) 
     ]
 }
 
-fn announcer<F>(runners: &Runners, name: &'static str, announce: fn(Shared) -> F) -> Child
+fn announcer<F>(runners: &Runners, name: &'static str, announce: fn(RunnerContext) -> F) -> Child
 where
     F: Future<Output = Result<(), ActorProcessingErr>> + Send + 'static,
 {

@@ -13,7 +13,7 @@ use crate::fitness::Fitness;
 pub struct Options {
     /// What this node tells the cluster about itself when it registers.
     pub facts: NodeFacts,
-    /// What it announces after that.
+    /// What this node announces after it has registered.
     pub traits: Arc<NodeTraits>,
     pub fitness: Fitness,
     /// Directory with one subdirectory per attempt.
@@ -29,7 +29,7 @@ pub struct Options {
     pub reaper: ReaperOptions,
 }
 
-/// When the reaper cleans up.
+/// The schedule of the reaper.
 #[derive(Debug, Clone)]
 pub struct ReaperOptions {
     /// Time between two sweeps. Must not be zero.

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::handle::Runners;
 use super::messages::SupervisorMessage;
-use super::shared::present;
+use super::shared::current_job_state;
 use crate::replica::ProposeError;
 
 pub use super::options::ReaperOptions as Options;
@@ -38,8 +38,8 @@ enum Error {
     Io { action: &'static str, source: io::Error },
 }
 
-/// What may be removed, because it is old enough.
-struct Found {
+/// Logs and blobs that are old enough to be removed.
+struct OldFiles {
     logs: Vec<AttemptId>,
     blobs: BTreeSet<[u8; 32]>,
 }
@@ -101,7 +101,7 @@ async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
         if faults::is(Bug::ReapTheLiving) {
             shared.work.clean(*attempt, *fence).await;
         }
-        let over = present(state, shared.options.facts.node, *attempt, *fence).is_none();
+        let over = current_job_state(state, shared.options.facts.node, *attempt, *fence).is_none();
         if over && !shared.active_runners().contains_key(attempt) {
             tracing::info!(%attempt, %fence, "removing the remains of an attempt that has ended");
             if runners.send(SupervisorMessage::Clean(*survivor)).is_err() {
@@ -113,20 +113,20 @@ async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
 
 /// Lists old logs and blobs, except blobs of running attempts and of results that are not reported yet.
 /// Blocking.
-fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<Found> {
+fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<OldFiles> {
     let mut blobs = store.old(options.min_age)?;
     // Read this before the stored results: an attempt's blobs are removed from here only after its result
     // names them.
     for digest in remembered(attempts)? {
         blobs.remove(&digest);
     }
-    let (results, unread) = report::stored(attempts)?;
+    let (results, unread) = report::read_stored(attempts)?;
     if unread > 0 {
         // Any blob may belong to a result that cannot be read.
         blobs.clear();
     }
-    for kept in results {
-        if let Progress::Finished { artifacts, .. } = kept.what {
+    for result in results {
+        if let Progress::Finished { artifacts, .. } = result.what {
             for artifact in artifacts {
                 blobs.remove(&artifact.digest);
             }
@@ -134,33 +134,33 @@ fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<Fou
     }
     let mut logs = Vec::new();
     let entries = match std::fs::read_dir(attempts) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found { logs, blobs }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(OldFiles { logs, blobs }),
         entries => entries?,
     };
     for entry in entries {
         let entry = entry?;
         let log = entry.path().join("log");
-        if let Some(attempt) = entry.file_name().to_str().and_then(parse)
+        if let Some(attempt) = entry.file_name().to_str().and_then(parse_directory_name)
             && is_old(&entry.path(), options.min_age)?
             && (!log.exists() || is_old(&log, options.min_age)?)
         {
             logs.push(attempt);
         }
     }
-    Ok(Found { logs, blobs })
+    Ok(OldFiles { logs, blobs })
 }
 
 /// Parses the name of an attempt's directory.
-fn parse(name: &str) -> Option<AttemptId> {
+fn parse_directory_name(name: &str) -> Option<AttemptId> {
     let (job, number) = name.rsplit_once('-')?;
     Some(AttemptId { job: job.parse().ok()?, number: number.parse().ok()? })
 }
 
 /// Removes as much as it can and returns the first error. Blocking.
-fn remove(attempts: &Path, store: &Blobs, options: &Options, found: &Found) -> io::Result<()> {
+fn remove(attempts: &Path, store: &Blobs, options: &Options, found: &OldFiles) -> io::Result<()> {
     let (mut logs, mut blobs, mut failed) = (0, 0, None);
     for attempt in &found.logs {
-        match safe_fs::remove_tree(&report::directory(attempts, *attempt)) {
+        match safe_fs::remove_tree(&report::attempt_directory(attempts, *attempt)) {
             Ok(()) => logs += 1,
             Err(error) => failed = failed.or(Some(error)),
         }
@@ -192,10 +192,10 @@ mod tests {
     #[test]
     fn directory_names_of_attempts_are_parsed_and_others_are_ignored() {
         let attempt = AttemptId { job: domain::JobId { run: domain::RunId(77), index: 3 }, number: 12 };
-        let named = report::directory(Path::new("x"), attempt);
-        assert_eq!(named.file_name().and_then(|name| parse(name.to_str()?)), Some(attempt));
+        let named = report::attempt_directory(Path::new("x"), attempt);
+        assert_eq!(named.file_name().and_then(|name| parse_directory_name(name.to_str()?)), Some(attempt));
         for other in ["", "lost+found", ".tmpx", "01J9ZC3V5W6X7Y8Z9A0B1C2D3E.0", "a-1", "-"] {
-            assert_eq!(parse(other), None, "{other}");
+            assert_eq!(parse_directory_name(other), None, "{other}");
         }
     }
 }

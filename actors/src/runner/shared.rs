@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use attempt::work::{Finished, Work};
+use attempt::work::{AttemptResult, Work};
 use domain::{AttemptId, ClusterState, Command, Fence, JobId, JobState, NodeId, Outcome, Release, Timestamp};
 use expansion::clock;
 use ractor::ActorProcessingErr;
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::margin::Margin;
 use super::messages::{RunnerMessage, SupervisorMessage};
 use super::options::Options;
-use crate::mailbox::{Address, Directory};
+use crate::mailbox::{Address, AddressSlot};
 use crate::replica::SharedReplica;
 
 /// A drain deadline counts as reached this long after it by the local clock, because the clock of the node
@@ -25,11 +25,11 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// State shared by all actors and tasks of this module.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(super) struct RunnerContext {
     pub(super) replica: SharedReplica,
     pub(super) work: Arc<dyn Work>,
     pub(super) options: Arc<Options>,
-    pub(super) held: Arc<Mutex<HashMap<AttemptId, Held>>>,
+    pub(super) held: Arc<Mutex<HashMap<AttemptId, ActiveRunner>>>,
     /// Attempts must stop at this time. None until the first lease is granted, and after a lease has expired.
     pub(super) deadline: watch::Sender<Option<Instant>>,
     /// How much earlier `deadline` is than the end of the lease that the leader granted.
@@ -38,16 +38,16 @@ pub(super) struct Shared {
     pub(super) registered: watch::Sender<bool>,
     /// Whether this process has ended attempts at its drain deadline.
     pub(super) drained: Arc<AtomicBool>,
-    /// Wakes the heart, which can then offer slots.
+    /// Wakes the heartbeat task, which can then offer slots.
     pub(super) traits_announced: Arc<Notify>,
-    /// The attempt may have pulled an image or fetched sources.
+    /// Notified when an attempt ends, because it may have pulled an image or fetched sources.
     pub(super) attempt_ended: Arc<Notify>,
-    pub(super) supervisor: Directory<SupervisorMessage>,
+    pub(super) supervisor: AddressSlot<SupervisorMessage>,
 }
 
-/// An attempt that has a runner here, and what the runner was told. It is told each thing once.
+/// The runner of an attempt, with the orders already sent to it, so that none is sent twice.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct ActiveRunner {
     pub(super) fence: Fence,
     /// None if the attempt has ended and has no containers.
     pub(super) slot: Option<u16>,
@@ -55,11 +55,12 @@ pub(super) struct Held {
     pub(super) runner: Address<RunnerMessage>,
     pub(super) paused: bool,
     pub(super) cancelled: bool,
-    /// Kills the attempt at once. A message could arrive after this node has a new lease, which must not let the attempt go on.
+    /// Kills the attempt at once. A message could arrive after this node has a new lease, which must not let the
+    /// attempt go on.
     pub(super) kill: CancellationToken,
 }
 
-impl Held {
+impl ActiveRunner {
     pub(super) fn cancel(&mut self) {
         if !std::mem::replace(&mut self.cancelled, true) {
             self.runner.send(RunnerMessage::Cancel);
@@ -74,7 +75,7 @@ impl Held {
 }
 
 /// The state of the attempt's job, if the job's current attempt is this one, on this node, with this fence.
-pub(super) fn present(
+pub(super) fn current_job_state(
     state: &ClusterState,
     node: NodeId,
     attempt: AttemptId,
@@ -85,17 +86,19 @@ pub(super) fn present(
     (mine && matches!(job.state, JobState::Placed | JobState::Running)).then_some(job.state)
 }
 
-impl Shared {
-    pub(super) fn active_runners(&self) -> MutexGuard<'_, HashMap<AttemptId, Held>> {
+impl RunnerContext {
+    pub(super) fn active_runners(&self) -> MutexGuard<'_, HashMap<AttemptId, ActiveRunner>> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Corrects the outcome of an attempt that this node cancelled at its drain deadline: it counts as lost,
     /// so that its job is queued again, unless the job was cancelled or preempted.
-    pub(super) fn corrected(&self, attempt: AttemptId, finished: Finished) -> Finished {
-        let cut = finished.outcome == Outcome::Cancelled && self.drained.load(Ordering::Relaxed);
-        match cut && !self.replica.state().must_stop(attempt.job) {
-            true => Finished { outcome: Outcome::Lost, reason: "its node drains".to_owned(), ..finished },
+    pub(super) fn adjust_for_drain(&self, attempt: AttemptId, finished: AttemptResult) -> AttemptResult {
+        let was_drained = finished.outcome == Outcome::Cancelled && self.drained.load(Ordering::Relaxed);
+        match was_drained && !self.replica.state().must_stop(attempt.job) {
+            true => {
+                AttemptResult { outcome: Outcome::Lost, reason: "its node drains".to_owned(), ..finished }
+            }
             false => finished,
         }
     }
@@ -136,16 +139,16 @@ impl Shared {
     }
 
     /// Why a job that is placed here must not start. A job that has started may go on.
-    pub(super) fn mismatch(&self, state: &ClusterState, job: JobId) -> Option<String> {
+    pub(super) fn start_obstacle(&self, state: &ClusterState, job: JobId) -> Option<String> {
         state.jobs.get(&job).filter(|job| job.state == JobState::Placed)?;
         if let Some(obstacle) = self.options.fitness.obstacles().first() {
             return Some(obstacle.to_string());
         }
         let traits = &self.options.traits;
         state.trait_mismatch(job, traits).or_else(|| {
-            let mut given = state.devices.get(&job)?.iter();
+            let mut assigned = state.devices.get(&job)?.iter();
             let (kind, id) =
-                given.find(|(kind, id)| traits.devices.get(kind).is_none_or(|ids| !ids.contains(id)))?;
+                assigned.find(|(kind, id)| traits.devices.get(kind).is_none_or(|ids| !ids.contains(id)))?;
             Some(format!("it no longer has the {kind} device {id:?}"))
         })
     }

@@ -9,15 +9,15 @@ use tokio_util::sync::CancellationToken;
 use super::handle::Runners;
 
 /// Minimum time between two checks. A busy cluster applies thousands of entries per second.
-const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut applied = runners.shared.replica.applied();
     loop {
-        runners.heed();
+        runners.sync_with_state();
         let next = async {
             applied.changed().await?;
-            tokio::time::sleep(MIN_PAUSE).await;
+            tokio::time::sleep(MIN_INTERVAL).await;
             Ok(())
         };
         match stop.run_until_cancelled(next).await {

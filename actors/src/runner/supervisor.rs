@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use attempt::report;
-use attempt::work::{Finished, Survivor};
+use attempt::work::{AttemptResult, Survivor};
 use domain::{AttemptId, AttemptReport, DeliveryId, Fence, JobState, Outcome};
 use expansion::clock;
 use expansion::delivery::Sources;
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::attempt_runner::{self, Duty, Runner};
 use super::handle::Runners;
 use super::messages::SupervisorMessage;
-use super::shared::{Held, Shared, present};
+use super::shared::{ActiveRunner, RunnerContext, current_job_state};
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{SELF_FENCED, SLOTS};
 
@@ -89,7 +89,7 @@ impl Actor for RunnerSupervisor {
             SupervisorMessage::Recovered { ends, survivors } => {
                 state.adopt(&myself, ends, survivors).await?;
                 // The state may have changed meanwhile.
-                state.runners.heed();
+                state.runners.sync_with_state();
                 state.is_recovered = true;
                 state.runners.ready.send_replace(true);
                 // The lease may have expired in the meantime, which must kill what was adopted.
@@ -107,7 +107,7 @@ impl Actor for RunnerSupervisor {
                 state.watch_lease();
             }
         }
-        state.count();
+        state.update_gauges();
         Ok(())
     }
 
@@ -126,7 +126,7 @@ impl Actor for RunnerSupervisor {
                     state.runners.shared.active_runners().remove(&attempt);
                 }
                 state.start_waiting(&myself).await?;
-                state.count();
+                state.update_gauges();
                 Ok(())
             }
             // Stopping, unlike an error, waits for all runners before the restart.
@@ -156,10 +156,10 @@ impl Actor for RunnerSupervisor {
 }
 
 /// Finds what was left from before this actor started: results to report, and containers to adopt or remove.
-async fn recover(shared: Shared) -> Result<SupervisorMessage, ActorProcessingErr> {
+async fn recover(shared: RunnerContext) -> Result<SupervisorMessage, ActorProcessingErr> {
     shared.registered.subscribe().wait_for(|registered| *registered).await?;
     let root = shared.options.attempts.clone();
-    let (ends, _) = tokio::task::spawn_blocking(move || report::stored(&root)).await??;
+    let (ends, _) = tokio::task::spawn_blocking(move || report::read_stored(&root)).await??;
     let mut survivors = loop {
         match shared.work.survivors().await {
             Ok(survivors) => break survivors,
@@ -196,8 +196,8 @@ impl State {
             if shared.active_runners().contains_key(&attempt) {
                 continue;
             }
-            let is_mine = present(&state, shared.options.facts.node, attempt, fence).is_some();
-            if is_mine && shared.mismatch(&state, attempt.job).is_none() {
+            let is_mine = current_job_state(&state, shared.options.facts.node, attempt, fence).is_some();
+            if is_mine && shared.start_obstacle(&state, attempt.job).is_none() {
                 tracing::info!(%attempt, ?slot, "adopting an attempt that started before the restart");
                 // Any number will do: the node may have fewer slots than when the attempt started.
                 let slot = slot.or_else(|| self.free_slot(u16::MAX)).ok_or("no slot number is free")?;
@@ -228,18 +228,18 @@ impl State {
             return Ok(());
         }
         let state = shared.replica.state();
-        match present(&state, shared.options.facts.node, attempt, fence) {
+        match current_job_state(&state, shared.options.facts.node, attempt, fence) {
             None => tracing::debug!(%attempt, %fence, "not starting an attempt: it is no longer placed here"),
             Some(JobState::Running) => {
-                let lost = Finished::bare(Outcome::Lost, "its container is gone from its node");
-                self.spawn(myself, attempt, fence, None, Duty::Conclude(lost)).await?;
+                let lost = AttemptResult::new(Outcome::Lost, "its container is gone from its node");
+                self.spawn(myself, attempt, fence, None, Duty::ReportEnd(lost)).await?;
             }
             Some(_) if state.must_stop(attempt.job) => self.cancel(myself, attempt, fence).await?,
             Some(_) if shared.deadline.borrow().is_none_or(|deadline| deadline <= Instant::now()) => {
                 tracing::warn!(%attempt, "not starting an attempt: this node has no lease");
             }
             Some(_) => {
-                if let Some(why) = shared.mismatch(&state, attempt.job) {
+                if let Some(why) = shared.start_obstacle(&state, attempt.job) {
                     // The leader takes the placement back. Unlike a loss, that uses none of the job's retries.
                     tracing::warn!(%attempt, why, "not starting an attempt: this node does not suit it");
                 } else if let Some(slot) = self.free_slot(shared.options.facts.capacity.slots) {
@@ -283,7 +283,7 @@ impl State {
         let (runner, _) = Actor::spawn_linked(None, Runner, arguments, myself.get_cell()).await?;
         self.attempts.insert(runner.get_id(), attempt);
         let (runner, since) = (Address::new(runner, backlog), clock::now());
-        let held = Held { fence, slot, since, runner, paused, cancelled: false, kill };
+        let held = ActiveRunner { fence, slot, since, runner, paused, cancelled: false, kill };
         shared.active_runners().insert(attempt, held);
         Ok(())
     }
@@ -301,7 +301,7 @@ impl State {
         fence: Fence,
     ) -> Result<(), ActorProcessingErr> {
         let shared = self.runners.shared.clone();
-        let state = present(&shared.replica.state(), shared.options.facts.node, attempt, fence);
+        let state = current_job_state(&shared.replica.state(), shared.options.facts.node, attempt, fence);
         {
             let mut held = shared.active_runners();
             if let Some(held) = held.get_mut(&attempt) {
@@ -315,8 +315,8 @@ impl State {
             }
         }
         if state.is_some() {
-            let cancelled = Finished::bare(Outcome::Cancelled, "cancelled before it began");
-            self.spawn(myself, attempt, fence, None, Duty::Conclude(cancelled)).await?;
+            let cancelled = AttemptResult::new(Outcome::Cancelled, "cancelled before it began");
+            self.spawn(myself, attempt, fence, None, Duty::ReportEnd(cancelled)).await?;
         }
         Ok(())
     }
@@ -373,7 +373,7 @@ impl State {
         }
     }
 
-    fn count(&self) {
+    fn update_gauges(&self) {
         let shared = &self.runners.shared;
         let runners = shared.active_runners().len();
         self.runners.busy.send_replace(runners);

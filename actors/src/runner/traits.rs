@@ -8,9 +8,9 @@ use std::sync::Arc;
 use domain::{AnnounceTraits, NodeFacts};
 use ractor::ActorProcessingErr;
 
-use super::shared::Shared;
+use super::shared::RunnerContext;
 
-pub(super) async fn announce(shared: Shared) -> Result<(), ActorProcessingErr> {
+pub(super) async fn announce(shared: RunnerContext) -> Result<(), ActorProcessingErr> {
     shared.until_announcements_are_accepted().await?;
     let NodeFacts { node, boot, .. } = shared.options.facts;
     let traits = &shared.options.traits;
@@ -20,7 +20,7 @@ pub(super) async fn announce(shared: Shared) -> Result<(), ActorProcessingErr> {
                 .announce("traits", AnnounceTraits { node, boot, traits: Arc::clone(traits) }.into())
                 .await
         {
-            // The heart reads this node's state, which may be behind the leader's. If that cannot catch up
+            // Heartbeats use this node's state, which may be behind the leader's. If that cannot catch up
             // now, a later heartbeat offers the slots.
             drop(shared.replica.current().await);
             shared.traits_announced.notify_one();

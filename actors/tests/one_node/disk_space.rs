@@ -12,7 +12,7 @@ use crate::support::rig::{Rig, new_run, run, spec};
 struct SlowDisk(Containers);
 
 impl Work for SlowDisk {
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         self.0.run(task)
     }
     fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>> {

@@ -144,7 +144,7 @@ async fn tainted_node_gets_no_job_before_the_cluster_knows_its_taints() {
     parts.runner.traits = Arc::new(tainted());
     let handle = root::start(parts).await.unwrap();
     // The reaper's sweeps give the scheduler time for a wrong plan.
-    while handle.desk().live().is_empty() {
+    while handle.heartbeats().live().is_empty() {
         super::looked_again(&node.copy).await;
     }
     super::looked_again(&node.copy).await;

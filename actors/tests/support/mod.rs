@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actors::replica::{Leadership, NodeAddress, ProposeError, Replica, SharedReplica};
-use attempt::work::{Finished, Survivor, SurvivorsError, Task, Work};
+use attempt::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 use domain::{
     AttemptId, ClusterState, Command, Condition, Contents, Effect, Entry, Fence, JobId, LogIndex, NewJob,
     NewRun, NodeId, Outcome, Policy, PutPolicy, RaiseRelease, Release, Reply, Requirements, Reserve,
@@ -242,7 +242,7 @@ impl Replica for OneCopy {
 }
 
 /// An attempt's fence and the end that the test sets for it.
-type Begun = (Fence, watch::Sender<Option<Finished>>);
+type Begun = (Fence, watch::Sender<Option<AttemptResult>>);
 
 /// Work that ends when the test says so. Like a container, it outlives the node that started it.
 #[derive(Default)]
@@ -257,7 +257,7 @@ pub struct Bench {
 
 impl Bench {
     pub fn end(&self, attempt: AttemptId, outcome: Outcome) {
-        let finished = Finished { log_bytes: 7, ..Finished::bare(outcome, "") };
+        let finished = AttemptResult { log_bytes: 7, ..AttemptResult::new(outcome, "") };
         self.begun.lock().unwrap()[&attempt].1.send_replace(Some(finished));
     }
 }
@@ -265,7 +265,7 @@ impl Bench {
 pub struct BenchWork(pub Arc<Bench>);
 
 impl Work for BenchWork {
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         let panics = *self.0.panics.lock().unwrap();
         assert!(!panics, "work that panics");
         let ended = {
@@ -277,15 +277,15 @@ impl Work for BenchWork {
         Box::pin(async move {
             let mut ended = ended;
             let live = async {
-                match task.start.permitted().await {
+                match task.start.confirm().await {
                     Ok(()) => ended.wait_for(Option::is_some).await.unwrap().clone().unwrap(),
-                    Err(why) => Finished::bare(Outcome::Lost, why),
+                    Err(why) => AttemptResult::new(Outcome::Lost, why),
                 }
             };
             tokio::select! {
                 finished = live => finished,
-                () = CancellationToken::cancelled(&task.cancel) => Finished::bare(Outcome::Cancelled, "cancelled"),
-                () = CancellationToken::cancelled(&task.kill) => Finished::bare(Outcome::Lost, "killed"),
+                () = CancellationToken::cancelled(&task.cancel) => AttemptResult::new(Outcome::Cancelled, "cancelled"),
+                () = CancellationToken::cancelled(&task.kill) => AttemptResult::new(Outcome::Lost, "killed"),
             }
         })
     }

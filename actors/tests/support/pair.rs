@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use actors::replica::Replica;
-use attempt::work::{Finished, Start, Task, Told, Work};
+use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task, Work};
 use attempt::{Containers, Options};
 use containers::init_binary;
 use containers::{DockerExecutor, Executor, FakeExecutor, Found};
@@ -65,14 +65,14 @@ pub struct Running {
     pub given: Given,
     pub cancel: CancellationToken,
     pub kill: CancellationToken,
-    pub told: watch::Receiver<Told>,
+    pub told: watch::Receiver<AttemptProgress>,
     /// The lease and the pause. The attempt must not see their senders go.
     _senders: (watch::Sender<Option<Instant>>, watch::Sender<bool>),
-    lives: JoinSet<Finished>,
+    lives: JoinSet<AttemptResult>,
 }
 
 impl Running {
-    pub async fn end(&mut self) -> Finished {
+    pub async fn end(&mut self) -> AttemptResult {
         // Attempts may need several containers while other tests use the same few processors, so be patient.
         tokio::time::timeout(PATIENCE * 4, self.lives.join_next()).await.unwrap().unwrap().unwrap()
     }
@@ -222,7 +222,7 @@ impl Pair {
     }
 
     pub fn begin(&self, given: Given, adopted: bool) -> Running {
-        let (progress, told) = watch::channel(Told::default());
+        let (progress, told) = watch::channel(AttemptProgress::default());
         let lease = watch::channel(Some(Instant::now() + Duration::from_secs(3600))).0;
         let paused = watch::channel(false).0;
         let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
@@ -231,7 +231,7 @@ impl Pair {
             fence: given.fence,
             slot: 0,
             adopted,
-            start: Start {
+            start: StartRequest {
                 replica: Arc::clone(&self.copy) as _,
                 node: self.nodes[given.node].id,
                 attempt: given.attempt,
@@ -249,7 +249,7 @@ impl Pair {
     }
 
     /// Runs a job to its end and reports that. Returns the result and the log.
-    pub async fn job(&self, run: RunId, index: u16, node: usize) -> (Finished, String) {
+    pub async fn job(&self, run: RunId, index: u16, node: usize) -> (AttemptResult, String) {
         let mut running = self.begin(self.place(run, index, node), false);
         let finished = running.end().await;
         self.over(&running.given, &finished).await;
@@ -257,12 +257,12 @@ impl Pair {
     }
 
     /// Submits a run with one job and runs it to its end.
-    pub async fn alone(&self, event: Event, node: usize, spec: JobSpec) -> (Finished, String) {
+    pub async fn alone(&self, event: Event, node: usize, spec: JobSpec) -> (AttemptResult, String) {
         self.job(self.submit(event, &[spec]), 0, node).await
     }
 
     /// Reports an end to the cluster and cleans up.
-    pub async fn over(&self, given: &Given, finished: &Finished) {
+    pub async fn over(&self, given: &Given, finished: &AttemptResult) {
         let what = Progress::Finished {
             outcome: finished.outcome,
             reason: finished.reason.clone(),

@@ -5,7 +5,7 @@ use std::process::Command as Process;
 use std::sync::Arc;
 use std::time::Duration;
 
-use attempt::work::{Finished, Start, Task, Told};
+use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task};
 use attempt::{Containers, DeviceKind, Options};
 use containers::init_binary;
 use containers::{ContainerId, Device, DockerExecutor, Executor, FakeExecutor, FoundState};
@@ -56,8 +56,8 @@ pub struct Rig {
 
 /// A running attempt, its progress, and the tokens that end it.
 pub struct Running {
-    pub lives: JoinSet<Finished>,
-    pub told: watch::Receiver<Told>,
+    pub lives: JoinSet<AttemptResult>,
+    pub told: watch::Receiver<AttemptProgress>,
     pub cancel: CancellationToken,
     pub kill: CancellationToken,
 }
@@ -304,14 +304,14 @@ impl Rig {
 
     pub fn begin(&self, adopted: bool) -> Running {
         use attempt::work::Work;
-        let (progress, told) = watch::channel(Told::default());
+        let (progress, told) = watch::channel(AttemptProgress::default());
         let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
         let task = Task {
             attempt: self.attempt,
             fence: self.fence,
             slot: 0,
             adopted,
-            start: Start {
+            start: StartRequest {
                 replica: Arc::clone(&self.copy) as _,
                 node: self.node,
                 attempt: self.attempt,
@@ -328,7 +328,7 @@ impl Rig {
         Running { lives, told, cancel, kill }
     }
 
-    pub async fn finish(&self) -> Finished {
+    pub async fn finish(&self) -> AttemptResult {
         self.begin(false).end().await
     }
 
@@ -378,7 +378,7 @@ fn domain_state(copy: &OneCopy) -> Arc<domain::ClusterState> {
 }
 
 impl Running {
-    pub async fn end(mut self) -> Finished {
+    pub async fn end(mut self) -> AttemptResult {
         // Some attempts need many seconds of CPU time, which a busy machine takes long to give.
         tokio::time::timeout(PATIENCE * 4, self.lives.join_next()).await.unwrap().unwrap().unwrap()
     }
@@ -389,6 +389,6 @@ impl Running {
     }
 }
 
-pub fn codes(finished: &Finished) -> Vec<(Option<i32>, Option<Outcome>)> {
+pub fn codes(finished: &AttemptResult) -> Vec<(Option<i32>, Option<Outcome>)> {
     finished.steps.iter().map(|step| (step.exit_code, step.outcome)).collect()
 }

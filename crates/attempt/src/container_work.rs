@@ -18,13 +18,13 @@ use crate::github_app::App;
 use crate::inputs::tokens;
 use crate::node::images::{self, PinnedImages};
 use crate::node::options::{Options, Published, Secrets};
-use crate::node::services::Parts;
+use crate::node::services::NodeServices;
 use crate::running;
-use crate::work::{Finished, Survivor, SurvivorsError, Task, Work};
+use crate::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 
 /// Runs attempts in containers. Cheap to clone.
 #[derive(Clone)]
-pub struct Containers(Arc<Parts>);
+pub struct Containers(Arc<NodeServices>);
 
 impl Containers {
     #[must_use]
@@ -34,9 +34,9 @@ impl Containers {
         executor: Arc<dyn Executor>,
         mirrors: Mirrors,
     ) -> Self {
-        Self(Arc::new(Parts {
+        Self(Arc::new(NodeServices {
             trash: Arc::new(Trash::new(&options.attempts, options.budget)),
-            pinned: PinnedImages::default(),
+            pinned_images: PinnedImages::default(),
             options,
             replica: Arc::clone(&storage.parts().replica),
             executor,
@@ -46,7 +46,7 @@ impl Containers {
             mirrors,
             secrets: OnceLock::new(),
             published: OnceLock::new(),
-            app: OnceLock::new(),
+            github_app: OnceLock::new(),
         }))
     }
 
@@ -60,7 +60,7 @@ impl Containers {
     /// Gives jobs tokens of this GitHub App. Only the first call has an effect.
     #[must_use]
     pub fn with_app(self, app: App) -> Self {
-        self.0.app.get_or_init(|| app);
+        self.0.github_app.get_or_init(|| app);
         self
     }
 
@@ -75,7 +75,7 @@ impl Containers {
 }
 
 impl Work for Containers {
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished> {
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         running::run(Arc::clone(&self.0), task).boxed()
     }
 
@@ -92,7 +92,7 @@ impl Work for Containers {
     }
 
     fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
-        let evicting = images::keep_within_budget(&*self.0.executor, &self.0.pinned);
+        let evicting = images::keep_within_budget(&*self.0.executor, &self.0.pinned_images);
         async move {
             tokio::join!(self.0.trash.keep_empty(stop.clone()), stop.run_until_cancelled(evicting));
         }
@@ -105,13 +105,13 @@ impl Work for Containers {
 }
 
 /// Attempts that have a container on this node, or a prepared directory without a container.
-async fn survivors(parts: &Parts) -> Result<Vec<Survivor>, SurvivorsError> {
+async fn survivors(node: &NodeServices) -> Result<Vec<Survivor>, SurvivorsError> {
     let failed = |why: String| SurvivorsError { why };
-    let containers = parts.executor.list().await.map_err(|e| failed(e.to_string()))?;
+    let containers = node.executor.list().await.map_err(|e| failed(e.to_string()))?;
     let of = |c: Found| Survivor { attempt: c.attempt, fence: c.fence, slot: c.slot };
     let mut found: Vec<_> = containers.into_iter().map(of).collect();
-    let root = parts.options.attempts.clone();
-    let prepared = spawn_blocking(move || directories::prepared(&root)).await;
+    let root = node.options.attempts.clone();
+    let prepared = spawn_blocking(move || directories::list_prepared(&root)).await;
     let prepared = prepared.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
     found.extend(prepared.into_iter().map(|(attempt, fence)| Survivor { attempt, fence, slot: None }));
     // Of two entries for the same attempt, keep the one with a slot.
@@ -120,44 +120,44 @@ async fn survivors(parts: &Parts) -> Result<Vec<Survivor>, SurvivorsError> {
     Ok(found)
 }
 
-async fn clean(parts: &Parts, attempt: AttemptId, fence: Fence) {
-    parts.end_container(attempt, fence).await;
-    let directory = parts.directory(attempt);
-    tokens::revoke(parts, &directory).await;
-    let trash = Arc::clone(&parts.trash);
+async fn clean(node: &NodeServices, attempt: AttemptId, fence: Fence) {
+    node.remove_containers(attempt, fence).await;
+    let directory = node.attempt_directory(attempt);
+    tokens::revoke(node, &directory).await;
+    let trash = Arc::clone(&node.trash);
     let removed = spawn_blocking(move || directories::clear(&directory, fence, &trash)).await;
     if !matches!(removed, Ok(Ok(()))) {
         tracing::warn!(%attempt, ?removed, "cannot remove the directories of an attempt");
     }
 }
 
-async fn tidy(parts: &Parts, slots: u16) {
-    if let Err(error) = parts.executor.forget_slots(slots).await {
+async fn tidy(node: &NodeServices, slots: u16) {
+    if let Err(error) = node.executor.forget_slots(slots).await {
         tracing::warn!(%error, "cannot remove the networks of slots that no longer exist");
     }
     let used = |repo: RepoId| {
         // Read the state now: it is newer than any mirror. A run can outlive its repository.
-        let state = parts.replica.state();
+        let state = node.replica.state();
         let of_it = |run: &Run| run.repo == Some(repo) && run.outcome.is_none();
         state.repos.contains(&repo) || state.runs.iter().any(|(_, run)| of_it(run))
     };
-    if let Some(beside) = parts.executor.beside()
+    if let Some(beside) = node.executor.beside()
         && let Err(error) = beside.forget_volumes(&used).await
     {
         tracing::warn!(%error, "cannot remove volumes of deleted repositories");
     }
-    match parts.mirrors.forget(used).await {
+    match node.mirrors.forget(used).await {
         Ok(repos) if repos.is_empty() => {}
         Ok(repos) => tracing::info!(?repos, "removed mirrors of deleted repositories"),
         Err(error) => tracing::warn!(%error, "cannot remove mirrors of deleted repositories"),
     }
 }
 
-async fn contents(parts: &Parts) -> Option<Contents> {
-    let names = parts.executor.images().await;
+async fn contents(node: &NodeServices) -> Option<Contents> {
+    let names = node.executor.images().await;
     let names = names.inspect_err(|error| tracing::debug!(%error, "cannot list images")).ok()?;
     let images = names.iter().filter_map(|name| workflow::image_hint(name)).take(MAX_CONTENTS).collect();
-    let (state, mirrors) = (parts.replica.state(), parts.mirrors.clone());
+    let (state, mirrors) = (node.replica.state(), node.mirrors.clone());
     let sources = spawn_blocking(move || {
         state.repos.iter().map(|(id, _)| *id).filter(|id| mirrors.has(*id)).take(MAX_CONTENTS).collect()
     });

@@ -14,12 +14,12 @@ use storage::logs::{self, Content, Listening, LogStore};
 use tokio::sync::watch;
 use workflow::steps;
 
-use crate::disk::directories::{Directories, Note, prepared};
+use crate::disk::directories::{AttemptDirectory, PauseRecord, list_prepared};
 use crate::disk::stored;
 use crate::inputs::plan;
-use crate::steps::driver::Lead;
-use crate::steps::log_pump::Tap;
-use crate::work::Told;
+use crate::steps::driver::StepDriver;
+use crate::steps::log_pump::LogPump;
+use crate::work::AttemptProgress;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -32,16 +32,16 @@ pub(crate) fn attempt() -> AttemptId {
 }
 
 /// Writes the files below `root`, in the layout of a node.
-fn lay_out(root: &Path) -> io::Result<Directories> {
-    let directories = Directories::of(LogStore::new(root.to_owned(), 0).attempt_dir(attempt()));
+fn lay_out(root: &Path) -> io::Result<AttemptDirectory> {
+    let directories = AttemptDirectory::new(LogStore::new(root.to_owned(), 0).attempt_dir(attempt()));
     fs::create_dir_all(&directories.control)?;
     FILES.iter().try_for_each(|name| fs::write(directories.root.join(name), file(name)?))?;
     Ok(directories)
 }
 
-async fn take_up(root: &Path, directories: &Directories) -> std::result::Result<Tap, logs::Error> {
+async fn take_up(root: &Path, directories: &AttemptDirectory) -> std::result::Result<LogPump, logs::Error> {
     let spec: JobSpec = codec::decode(&file("spec").expect("a file"), 1 << 20).expect("a specification");
-    let events = plan::events(&spec);
+    let events = plan::max_events(&spec);
     let given = steps::Given {
         spec: spec.into(),
         path: "ci.yml".to_owned(),
@@ -52,16 +52,16 @@ async fn take_up(root: &Path, directories: &Directories) -> std::result::Result<
         facts: Vec::new(),
         secrets: [].into(),
     };
-    let (lead, listening) = (Lead::new(given), Some(Listening::default()));
+    let (driver, listening) = (StepDriver::new(given), Some(Listening::default()));
     let logs = LogStore::new(root.to_owned(), 1 << 20);
-    Tap::open(
+    LogPump::open(
         &logs,
         attempt(),
         &directories.spool,
-        lead,
+        driver,
         events,
         listening,
-        watch::channel(Told::default()).0,
+        watch::channel(AttemptProgress::default()).0,
     )
     .await
 }
@@ -70,11 +70,11 @@ async fn take_up(root: &Path, directories: &Directories) -> std::result::Result<
 async fn the_right_step_comes_next_and_the_log_goes_on() -> Result {
     let root = tempfile::tempdir()?;
     let directories = lay_out(root.path())?;
-    let mut tap = take_up(root.path(), &directories).await?;
-    while tap.pump().await? {}
-    assert!(tap.give().is_none(), "the third order is under way");
+    let mut log = take_up(root.path(), &directories).await?;
+    while log.pump().await? {}
+    assert!(log.take_next_order().is_none(), "the third order is under way");
     assert_eq!(
-        tap.lead()
+        log.driver()
             .ok_or("a write panicked")?
             .uploaded
             .iter()
@@ -82,7 +82,7 @@ async fn the_right_step_comes_next_and_the_log_goes_on() -> Result {
             .collect::<Vec<_>>(),
         ["notes"]
     );
-    assert_eq!(tap.masked("hidden"), "***");
+    assert_eq!(log.masked("hidden"), "***");
 
     let over = FrameKind::OrderOver {
         order: 3,
@@ -93,14 +93,14 @@ async fn the_right_step_comes_next_and_the_log_goes_on() -> Result {
     };
     let over = Frame { at_ms: 1_798_000_000_000, step: 2, kind: over }.encode();
     fs::write(&directories.spool, [file("control/spool")?, over].concat())?;
-    while tap.pump().await? {}
-    let (number, order) = tap.give().ok_or("the last step is due")?;
+    while log.pump().await? {}
+    let (number, order) = log.take_next_order().ok_or("the last step is due")?;
     let wire::Work::Run(run) = order.work else { return Err("it runs something".into()) };
     assert_eq!((number, order.step, run.last), (4, 3, true));
     assert_eq!(String::from_utf8(run.script)?.trim(), "echo \"last b\"");
     assert!(run.env.contains(&("C".to_owned(), "d".to_owned())), "{:?}", run.env);
 
-    let left = tap.close(Outcome::Lost).await;
+    let left = log.close(Outcome::Lost).await;
     assert_eq!(left.steps[2].name, "waits with b");
     assert_eq!((left.annotations.len(), left.log_bytes), (1, 101));
     let page = logs::read(&LogStore::new(root.path().to_owned(), 0), attempt(), 0, u64::MAX).await?;
@@ -117,15 +117,16 @@ async fn the_right_step_comes_next_and_the_log_goes_on() -> Result {
 fn attempt_files_of_the_first_release_are_read() -> Result {
     let root = tempfile::tempdir()?;
     let directories = lay_out(root.path())?;
-    assert_eq!(prepared(root.path())?, [(attempt(), Fence(9))]);
-    let variables: Vec<(String, String)> = stored::or(&directories.root, stored::VARIABLES, Vec::new())?;
+    assert_eq!(list_prepared(root.path())?, [(attempt(), Fence(9))]);
+    let variables: Vec<(String, String)> =
+        stored::read_or_write(&directories.root, stored::VARIABLES, Vec::new())?;
     assert_eq!(variables, [("GREETING".to_owned(), "hello".to_owned())]);
     assert_eq!(remembered(root.path())?.len(), 1);
     let permit = Permit::decode(file("permit")?.as_slice().try_into()?);
     assert_eq!(permit, Some(Permit { until_ms: 2_658_417, paused_ms: 0 }));
     fs::write(directories.root.join("paused"), "1500 60000")?;
-    let note = Note { since: Duration::from_millis(1500), total: Duration::from_secs(60) };
-    assert_eq!(directories.noted_pause(), note);
+    let note = PauseRecord { since: Duration::from_millis(1500), total: Duration::from_secs(60) };
+    assert_eq!(directories.read_pause_record(), note);
     Ok(())
 }
 

@@ -16,6 +16,7 @@
 mod builtin;
 mod container_work;
 mod disk;
+pub mod forge_client;
 pub mod github_app;
 #[cfg(test)]
 pub(crate) mod golden;
@@ -23,7 +24,6 @@ mod inputs;
 pub mod metrics;
 mod node;
 pub mod nodejs;
-pub mod post;
 mod published;
 pub mod report;
 mod running;

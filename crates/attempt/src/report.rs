@@ -16,43 +16,42 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 /// Size limit for reading a stored result, in bytes.
 const MAX_RESULT_BYTES: usize = 4 * 1024 * 1024;
 
-/// The result of a report.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Reported {
+pub enum ReportOutcome {
     Applied,
     /// The state refused it, usually because the attempt has ended or belongs to another node. Retrying is
     /// useless.
     Refused(Refusal),
     /// It can never be proposed, because it is too large.
-    Unacceptable(String),
+    TooLarge(String),
     /// This node is stopping. It reports the result after the restart.
     Stopped,
 }
 
 /// Proposes a report until it is applied or refused. It may be applied twice, which is safe because reports
 /// are idempotent.
-pub async fn report(replica: &SharedReplica, report: AttemptReport) -> Reported {
+pub async fn report(replica: &SharedReplica, report: AttemptReport) -> ReportOutcome {
     propose(replica, report.attempt, Command::Report(report)).await
 }
 
 /// Like [`report`], for any command that reports on an attempt.
-pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Command) -> Reported {
+pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Command) -> ReportOutcome {
     let mut pause = RETRY_BACKOFF.first;
     loop {
         match replica.propose(command.clone()).await {
             Ok(Reply::Refused(refusal)) => {
                 counter!(REPORTS_REFUSED).increment(1);
-                return Reported::Refused(refusal);
+                return ReportOutcome::Refused(refusal);
             }
-            Ok(_) => return Reported::Applied,
+            Ok(_) => return ReportOutcome::Applied,
             // This node was removed from the cluster, so its attempts are lost.
             Err(ProposeError::Denied { why }) => {
                 let (what, wanted) = (format!("attempt {attempt}"), "its report".to_owned());
                 let state = format!("lost to this node ({why})");
-                return Reported::Refused(Refusal::WrongState { what, state, wanted });
+                return ReportOutcome::Refused(Refusal::WrongState { what, state, wanted });
             }
-            Err(ProposeError::Stopped) => return Reported::Stopped,
-            Err(error @ ProposeError::TooLarge { .. }) => return Reported::Unacceptable(error.to_string()),
+            Err(ProposeError::Stopped) => return ReportOutcome::Stopped,
+            Err(error @ ProposeError::TooLarge { .. }) => return ReportOutcome::TooLarge(error.to_string()),
             Err(
                 error @ (ProposeError::Unavailable
                 | ProposeError::Unknown
@@ -68,13 +67,13 @@ pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Comma
 }
 
 /// The directory of an attempt. Must match the one that `logs` uses.
-pub fn directory(root: &Path, attempt: AttemptId) -> PathBuf {
+pub fn attempt_directory(root: &Path, attempt: AttemptId) -> PathBuf {
     root.join(format!("{}-{}", attempt.job, attempt.number))
 }
 
 /// Stores a result atomically: writes a temporary file, syncs it and renames it. Blocking.
 pub fn store(root: &Path, report: &AttemptReport) -> io::Result<()> {
-    let directory = directory(root, report.attempt);
+    let directory = attempt_directory(root, report.attempt);
     std::fs::create_dir_all(&directory)?;
     let mut temporary = tempfile::NamedTempFile::new_in(&directory)?;
     io::Write::write_all(&mut temporary, &codec::encode(report)?)?;
@@ -85,7 +84,7 @@ pub fn store(root: &Path, report: &AttemptReport) -> io::Result<()> {
 
 /// Removes the stored result of an attempt. Blocking.
 pub fn remove_stored(root: &Path, attempt: AttemptId) {
-    let path = directory(root, attempt).join("result");
+    let path = attempt_directory(root, attempt).join("result");
     if let Err(error) = std::fs::remove_file(&path)
         && error.kind() != io::ErrorKind::NotFound
     {
@@ -95,7 +94,7 @@ pub fn remove_stored(root: &Path, attempt: AttemptId) {
 
 /// Reads all stored results and counts those that cannot be read. Those are logged and left in place.
 /// Blocking.
-pub fn stored(root: &Path) -> io::Result<(Vec<AttemptReport>, usize)> {
+pub fn read_stored(root: &Path) -> io::Result<(Vec<AttemptReport>, usize)> {
     let (mut found, mut unread) = (Vec::new(), 0);
     let entries = match std::fs::read_dir(root) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok((found, unread)),
@@ -138,12 +137,12 @@ mod tests {
             annotations: Vec::new(),
         };
         let report = AttemptReport { attempt, fence: Fence(4), node: NodeId(5), what };
-        assert_eq!(stored(&dir.path().join("none"))?, (vec![], 0));
+        assert_eq!(read_stored(&dir.path().join("none"))?, (vec![], 0));
         store(dir.path(), &report)?;
-        assert_eq!(stored(dir.path())?, (vec![report], 0));
+        assert_eq!(read_stored(dir.path())?, (vec![report], 0));
         remove_stored(dir.path(), attempt);
         remove_stored(dir.path(), attempt);
-        assert_eq!(stored(dir.path())?, (vec![], 0));
+        assert_eq!(read_stored(dir.path())?, (vec![], 0));
         Ok(())
     }
 
@@ -153,7 +152,7 @@ mod tests {
         let golden = fixtures::golden::file("result")?;
         std::fs::create_dir(dir.path().join("a"))?;
         std::fs::write(dir.path().join("a/result"), &golden)?;
-        let (reports, unread) = stored(dir.path())?;
+        let (reports, unread) = read_stored(dir.path())?;
         let [report] = &reports[..] else { return Err(io::Error::other(format!("{reports:?}"))) };
         assert_eq!((unread, report.attempt, report.fence), (0, golden::attempt(), Fence(9)));
         let Progress::Finished { outcome, steps, artifacts, annotations, log_bytes, .. } = &report.what
@@ -167,7 +166,7 @@ mod tests {
         assert_eq!(codec::encode(report)?, golden);
 
         std::fs::write(dir.path().join("a/result"), [&[255][..], &golden[1..]].concat())?;
-        assert_eq!(stored(dir.path())?, (vec![], 1), "a result of a later release is not read");
+        assert_eq!(read_stored(dir.path())?, (vec![], 1), "a result of a later release is not read");
         Ok(())
     }
 }

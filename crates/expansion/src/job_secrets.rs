@@ -8,7 +8,7 @@ use secrets::{Purpose, Unopened, Vault};
 
 /// Why a job lacks a secret. The message never contains the secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unavailable {
+pub enum SecretError {
     #[error("failed to open the secret {name} of {repo}: {source}")]
     Sealed {
         name: String,
@@ -20,14 +20,14 @@ pub enum Unavailable {
     Token(String),
 }
 
-/// Secrets by name: the value of each, or why it could not be opened.
-pub type Opened = BTreeMap<String, Result<String, Unavailable>>;
+/// Decrypted secrets by name: the value of each, or why it could not be opened.
+pub type SecretValues = BTreeMap<String, Result<String, SecretError>>;
 
 #[derive(Debug, Clone, Default)]
 pub struct JobSecrets {
-    pub repository: Opened,
+    pub repository: SecretValues,
     /// Secrets of the environment that the job is approved for.
-    pub environment: Opened,
+    pub environment: SecretValues,
     /// Names of the secrets whose limits exclude the run.
     pub excluded: BTreeSet<String>,
 }
@@ -35,7 +35,7 @@ pub struct JobSecrets {
 impl JobSecrets {
     /// All secrets. Those of the environment replace those of the repository with the same name.
     #[must_use]
-    pub fn all(&self) -> Opened {
+    pub fn all(&self) -> SecretValues {
         let mut all = self.repository.clone();
         all.extend(self.environment.clone());
         all
@@ -56,11 +56,11 @@ impl JobSecrets {
             return found;
         };
         let environment = environment.map(str::to_lowercase);
-        let of_repository = state.secrets_of(repo).map(|secret| (None, secret));
-        let of_environment = environment.iter().flat_map(|name| {
+        let repository_secrets = state.secrets_of(repo).map(|secret| (None, secret));
+        let environment_secrets = environment.iter().flat_map(|name| {
             state.secrets_of_environment(repo, name).map(move |secret| (Some(name.as_str()), secret))
         });
-        for (environment, (name, sealed)) in of_repository.chain(of_environment) {
+        for (environment, (name, sealed)) in repository_secrets.chain(environment_secrets) {
             if state
                 .limits_of_secret(repo, environment, name)
                 .is_some_and(|limits| !admits(limits, event, path))
@@ -75,10 +75,10 @@ impl JobSecrets {
                 None => (Purpose::Jobs(name), &mut found.repository),
                 Some(environment) => (Purpose::Environment(environment, name), &mut found.environment),
             };
-            let of = record.name.as_str();
+            let repo_name = record.name.as_str();
             let unavailable =
-                |source| Unavailable::Sealed { name: name.to_owned(), repo: of.to_owned(), source };
-            opened.insert(name.to_owned(), vault.open(of, purpose, &sealed.0).map_err(unavailable));
+                |source| SecretError::Sealed { name: name.to_owned(), repo: repo_name.to_owned(), source };
+            opened.insert(name.to_owned(), vault.open(repo_name, purpose, &sealed.0).map_err(unavailable));
         }
         found
     }
@@ -110,33 +110,33 @@ pub struct Kept<'a> {
 /// All sealed values in the state: secrets of jobs and environments, of webhooks, for git servers, for
 /// forges and of notification rules.
 pub fn kept(state: &ClusterState) -> impl Iterator<Item = Kept<'_>> {
-    let of_jobs = state.secrets.iter().filter_map(|((repo, secret), sealed)| {
+    let job_secrets = state.secrets.iter().filter_map(|((repo, secret), sealed)| {
         let name = state.repos.get(repo)?.name.as_str();
         Some(Kept { repo: Some(*repo), name, purpose: Purpose::Jobs(secret), sealed })
     });
-    let of_environments =
+    let environment_secrets =
         state.environment_secrets.iter().filter_map(|((repo, environment, secret), sealed)| {
             let name = state.repos.get(repo)?.name.as_str();
             Some(Kept { repo: Some(*repo), name, purpose: Purpose::Environment(environment, secret), sealed })
         });
-    let of_rules =
-        state.rules.iter().filter_map(|(name, record)| of_rule(name, &record.rule.target)).flatten();
+    let notification_secrets =
+        state.rules.iter().filter_map(|(name, record)| rule_secrets(name, &record.rule.target)).flatten();
     state
         .repos
         .iter()
-        .flat_map(|(id, repo)| of_record(*id, repo))
-        .chain(of_jobs)
-        .chain(of_environments)
-        .chain(of_rules)
+        .flat_map(|(id, repo)| repository_secrets(*id, repo))
+        .chain(job_secrets)
+        .chain(environment_secrets)
+        .chain(notification_secrets)
 }
 
-fn of_rule<'a>(rule: &'a str, target: &'a Target) -> Option<[Kept<'a>; 2]> {
+fn rule_secrets<'a>(rule: &'a str, target: &'a Target) -> Option<[Kept<'a>; 2]> {
     let Target::Webhook { url, secret, .. } = target else { return None };
     let both = [(Purpose::RuleUrl(rule), url), (Purpose::RuleSecret(rule), secret)];
     Some(both.map(|(purpose, sealed)| Kept { repo: None, name: secrets::RULES, purpose, sealed }))
 }
 
-fn of_record(id: RepoId, repo: &Repo) -> impl Iterator<Item = Kept<'_>> {
+fn repository_secrets(id: RepoId, repo: &Repo) -> impl Iterator<Item = Kept<'_>> {
     let clone = match &repo.access.clone {
         CloneAs::Nobody => None,
         CloneAs::Token(sealed) | CloneAs::Key(sealed) => Some((Purpose::Fetching, sealed)),
@@ -157,7 +157,7 @@ mod tests {
 
     type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-    fn secrets(vault: &Vault, state: &ClusterState, repo: RepoId, event: &Event) -> Opened {
+    fn secrets(vault: &Vault, state: &ClusterState, repo: RepoId, event: &Event) -> SecretValues {
         JobSecrets::open(vault, state, repo, event, "ci.yml", None).repository
     }
 
@@ -194,10 +194,10 @@ mod tests {
             };
             assert!(matches!(apply(put), Reply::Repo { .. }));
         }
-        for (repo, of, name, value) in
+        for (repo, repo_name, name, value) in
             [(1, "app", "A", "1"), (1, "app", "B_2", "two\nlines"), (2, "other", "A", "not it")]
         {
-            let value = Sealed(vault.seal(of, Purpose::Jobs(name), value)?.into());
+            let value = Sealed(vault.seal(repo_name, Purpose::Jobs(name), value)?.into());
             let put = Command::PutSecret { repo: RepoId(repo), name: name.to_owned(), value };
             assert_eq!(apply(put), Reply::Done);
         }

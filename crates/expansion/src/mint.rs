@@ -30,7 +30,7 @@ impl workflow::Mint for Mint {
 
     fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, String> {
         let encoded = match spec {
-            Spec::Job(spec) if self.release < Release::SECOND && brings_programs(&spec.steps) => {
+            Spec::Job(spec) if self.release < Release::SECOND && uses_external_actions(&spec.steps) => {
                 let needed = Release::SECOND;
                 let what = "JavaScript actions, Docker actions and actions of other repositories";
                 return Err(format!("{what} need release {needed} on every node"));
@@ -48,7 +48,7 @@ impl workflow::Mint for Mint {
     }
 }
 
-/// Takes out what came with the third release, or says what cannot do without it.
+/// Removes what nodes before release 0.3 cannot read. Fails if a step depends on it.
 fn for_earlier_release(steps: &mut [StepSpec]) -> Result<(), String> {
     let needed = Release::THIRD;
     for step in steps {
@@ -68,10 +68,10 @@ fn for_earlier_release(steps: &mut [StepSpec]) -> Result<(), String> {
     Ok(())
 }
 
-fn brings_programs(steps: &[StepSpec]) -> bool {
+fn uses_external_actions(steps: &[StepSpec]) -> bool {
     steps.iter().any(|step| match &step.action {
         Action::Program(_) => true,
-        Action::Composite { steps, source, .. } => source.is_some() || brings_programs(steps),
+        Action::Composite { steps, source, .. } => source.is_some() || uses_external_actions(steps),
         Action::Run { .. } | Action::Native { .. } | Action::Docker { .. } | Action::Wait { .. } => false,
     })
 }

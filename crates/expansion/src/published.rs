@@ -23,7 +23,12 @@ pub struct Rules {
 }
 
 /// The private repositories whose actions a run of `user` may use: their URLs with credentials.
-pub fn shared(state: &ClusterState, mirrors: &Mirrors, user: &RepoName, event: &Event) -> Vec<CloneUrl> {
+pub fn shared_repositories(
+    state: &ClusterState,
+    mirrors: &Mirrors,
+    user: &RepoName,
+    event: &Event,
+) -> Vec<CloneUrl> {
     let sharing = state.repos.iter().filter(|(_, repo)| repo.shares_actions_with(user, event));
     sharing.filter_map(|(_, repo)| mirrors.url_of(repo).ok()).collect()
 }
@@ -53,12 +58,16 @@ impl Rules {
                 of.git_ref
             ));
         }
-        self.at(&self.url(name), shared)
+        self.repository_at(&self.url(name), shared)
     }
 
     /// The repository of an action that a run uses.
-    pub fn used(&self, source: &ActionSource, shared: &[CloneUrl]) -> Result<ActionRepository, String> {
-        self.at(&source.clone_url, shared)
+    pub fn pinned_repository(
+        &self,
+        source: &ActionSource,
+        shared: &[CloneUrl],
+    ) -> Result<ActionRepository, String> {
+        self.repository_at(&source.clone_url, shared)
     }
 
     fn url(&self, name: &str) -> String {
@@ -73,7 +82,7 @@ impl Rules {
 
     /// Servers that the configuration names may have private addresses. Those that only a workflow names may
     /// not.
-    fn at(&self, url: &str, shared: &[CloneUrl]) -> Result<ActionRepository, String> {
+    fn repository_at(&self, url: &str, shared: &[CloneUrl]) -> Result<ActionRepository, String> {
         if let Some(known) = shared.iter().find(|known| is_same_source(&known.redacted(), url)) {
             return Ok(ActionRepository { url: known.clone(), trust: Trust::Registered });
         }

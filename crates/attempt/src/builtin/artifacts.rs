@@ -13,11 +13,11 @@ use storage::artifacts::{Contents, Error, Layout, Selection, Shared, Watcher, re
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
-use super::container_files::Inside;
-use super::context::NativeContext;
-use crate::disk::directories::Directories;
+use super::container_files::ContainerFiles;
+use super::context::StepContext;
+use crate::disk::directories::AttemptDirectory;
 use crate::inputs::workspace::Workspace;
-use crate::node::services::Parts;
+use crate::node::services::NodeServices;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UploadError {
@@ -51,7 +51,7 @@ impl UploadError {
 
 #[derive(Clone)]
 pub(crate) struct Upload {
-    pub parts: Arc<Parts>,
+    pub node: Arc<NodeServices>,
     pub attempt: AttemptId,
     pub fence: Fence,
     pub name: String,
@@ -60,17 +60,17 @@ pub(crate) struct Upload {
     pub overwrite: bool,
     pub retention_days: Option<u32>,
     /// The attempt's loose files so far.
-    pub earlier: Vec<Artifact>,
+    pub earlier_files: Vec<Artifact>,
 }
 
 impl Upload {
     /// The entry of this upload. After a restart of the node, it may be there from the start.
-    pub fn added(&self) -> Option<ArtifactEntry> {
+    pub fn indexed_entry(&self) -> Option<ArtifactEntry> {
         self.entry().filter(|entry| entry.upload == self.number)
     }
 
     fn entry(&self) -> Option<ArtifactEntry> {
-        self.parts.replica.state().artifacts.get(&(self.attempt, self.name.as_str().into())).copied()
+        self.node.replica.state().artifacts.get(&(self.attempt, self.name.as_str().into())).copied()
     }
 
     /// Selects files and stores them on this node. Returns warnings, and no contents if there are no files.
@@ -86,9 +86,9 @@ impl Upload {
                 return Ok((selection.warnings, None));
             }
             upload.check_name()?;
-            let contents = match upload.parts.replica.state().keeps_copies() {
-                true => Contents::Packed(selection.pack(&upload.parts.blobs, upload.watcher(cancel))?),
-                false => Contents::Loose(upload.loose(&selection)?),
+            let contents = match upload.node.replica.state().keeps_copies() {
+                true => Contents::Packed(selection.pack(&upload.node.blobs, upload.quota_watcher(cancel))?),
+                false => Contents::Loose(upload.write_loose_files(&selection)?),
             };
             Ok((selection.warnings, Some(contents)))
         });
@@ -100,20 +100,20 @@ impl Upload {
         self,
         select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
     ) -> Result<Vec<Artifact>, UploadError> {
-        Ok(spawn_blocking(move || self.loose(&select()?)).await??)
+        Ok(spawn_blocking(move || self.write_loose_files(&select()?)).await??)
     }
 
-    fn loose(&self, selection: &Selection) -> Result<Vec<Artifact>, Error> {
-        let files = selection.store_loose(&self.name, &self.earlier, &self.parts.blobs)?;
-        remember(&self.parts.directory(self.attempt), &files)?;
+    fn write_loose_files(&self, selection: &Selection) -> Result<Vec<Artifact>, Error> {
+        let files = selection.store_loose(&self.name, &self.earlier_files, &self.node.blobs)?;
+        remember(&self.node.attempt_directory(self.attempt), &files)?;
         Ok(files)
     }
 
-    /// Refuses early what the cluster would refuse after all the work.
+    /// Refuses a name that is taken, before the files are packed in vain.
     fn check_name(&self) -> Result<(), UploadError> {
-        let state = self.parts.replica.state();
+        let state = self.node.replica.state();
         let mut all =
-            catalog::of_run(&state, self.attempt.job.run, Listed::loose(self.attempt, &self.earlier));
+            catalog::of_run(&state, self.attempt.job.run, Listed::loose(self.attempt, &self.earlier_files));
         let is_other = |one: &Listed| {
             (one.attempt, one.entry.map(|entry| entry.upload)) != (self.attempt, Some(self.number))
         };
@@ -125,10 +125,10 @@ impl Upload {
     }
 
     /// Ends the upload at the first block that is over the quota, or when nobody waits for it any more.
-    fn watcher(&self, cancel: CancellationToken) -> Watcher {
+    fn quota_watcher(&self, cancel: CancellationToken) -> Watcher {
         let freed = self.entry().map_or(0, |entry| entry.pack.stored_bytes());
-        let used = self.parts.replica.state().artifact_bytes_beside(self.attempt).saturating_sub(freed);
-        let quota = self.parts.artifacts_quota().unwrap_or(u64::MAX);
+        let used = self.node.replica.state().artifact_bytes_beside(self.attempt).saturating_sub(freed);
+        let quota = self.node.artifacts_quota().unwrap_or(u64::MAX);
         Box::new(move |stored| {
             if used.saturating_add(stored) > quota {
                 let why = format!(
@@ -141,7 +141,7 @@ impl Upload {
     }
 
     /// Adds a packed artifact to the index. Returns loose files, which the attempt's report must list.
-    pub async fn add(&self, contents: Contents) -> Result<Vec<Artifact>, UploadError> {
+    pub async fn add_to_index(&self, contents: Contents) -> Result<Vec<Artifact>, UploadError> {
         let pack = match contents {
             Contents::Packed(pack) => Box::new(pack),
             Contents::Loose(files) => return Ok(files),
@@ -149,15 +149,15 @@ impl Upload {
         let artifact = PutArtifact {
             attempt: self.attempt,
             fence: self.fence,
-            node: self.parts.options.node,
+            node: self.node.options.node,
             name: self.name.as_str().into(),
             upload: self.number,
             pack,
             overwrite: self.overwrite,
             retention_days: self.retention_days,
-            quota: self.parts.artifacts_quota(),
+            quota: self.node.artifacts_quota(),
         };
-        match self.parts.storage.add_artifact(artifact).await {
+        match self.node.storage.add_artifact(artifact).await {
             Ok(()) => Ok(Vec::new()),
             Err(IndexError::Refused(Refusal::NameTaken { name, owner, .. })) => {
                 Err(UploadError::NameTaken { name, owner })
@@ -168,21 +168,17 @@ impl Upload {
 }
 
 /// The artifacts that a step can download, by name.
-pub(super) fn of_run(ctx: &NativeContext) -> BTreeMap<String, Listed> {
-    catalog::of_run(
-        &ctx.parts.replica.state(),
-        ctx.attempt.job.run,
-        Listed::loose(ctx.attempt, &ctx.uploaded),
-    )
+pub(super) fn list_downloadable(ctx: &StepContext) -> BTreeMap<String, Listed> {
+    catalog::of_run(&ctx.node.replica.state(), ctx.attempt.job.run, Listed::loose(ctx.attempt, &ctx.uploaded))
 }
 
 /// The job's directories without its container.
-pub(crate) fn layout(parts: &Parts, directories: &Directories, workspace: &Workspace) -> Layout {
+pub(crate) fn layout(node: &NodeServices, directories: &AttemptDirectory, workspace: &Workspace) -> Layout {
     let shared = |on_node: &Path, to: &str| Shared {
         on_node: on_node.to_owned(),
-        in_job: parts.seen(on_node, to).into(),
+        in_job: node.path_in_job(on_node, to).into(),
     };
-    let [event, temp] = directories.given().map(|mount| shared(&mount.from, &mount.to));
+    let [event, temp] = directories.shared_mounts().map(|mount| shared(&mount.from, &mount.to));
     Layout {
         workspace: shared(&directories.workspace, &workspace.path),
         temp,
@@ -192,9 +188,12 @@ pub(crate) fn layout(parts: &Parts, directories: &Directories, workspace: &Works
 }
 
 /// The job's directories, with its container if these paths need it.
-pub(super) async fn layout_for(ctx: &NativeContext, paths: &str) -> Result<(Layout, Option<Inside>), String> {
-    let layout = layout(&ctx.parts, &ctx.directories, &ctx.workspace);
-    let inside = if layout.needs_container(paths) { Inside::of(ctx).await? } else { None };
-    let home = inside.as_ref().map(|inside| Path::new("/").join(&inside.home));
-    Ok((Layout { home, ..layout }, inside))
+pub(super) async fn layout_for_paths(
+    ctx: &StepContext,
+    paths: &str,
+) -> Result<(Layout, Option<ContainerFiles>), String> {
+    let layout = layout(&ctx.node, &ctx.directories, &ctx.workspace);
+    let container_files = if layout.needs_container(paths) { ContainerFiles::open(ctx).await? } else { None };
+    let home = container_files.as_ref().map(|container_files| Path::new("/").join(&container_files.home));
+    Ok((Layout { home, ..layout }, container_files))
 }

@@ -17,20 +17,20 @@ use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
 use workflow::Remote;
 
-use super::context::{Inputs, NativeContext};
-use super::credentials::{Credentials, Pushing};
+use super::context::{RawInputs, StepContext};
+use super::credentials::{Credentials, PushConfig};
 use super::fork_guard;
-use super::inputs::{Known, known};
-use crate::steps::results::NativeDone;
+use super::inputs::{ActionInputs, check_inputs};
+use crate::steps::results::BuiltinOutput;
 
 /// The container's path of the mirror's objects, which checkouts share.
-pub(crate) const OBJECTS: &str = "/troupe-objects";
+pub(crate) const GIT_OBJECTS_MOUNT: &str = "/troupe-objects";
 
 /// Maximum number of lines in `sparse-checkout`.
 const MAX_PATTERNS: usize = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Wanted {
+struct CheckoutRequest {
     /// Another repository than the run's own. Otherwise empty.
     repository: String,
     /// For fetching submodules or another repository, and for pushing.
@@ -44,20 +44,20 @@ struct Wanted {
     clean: bool,
     sparse: Vec<String>,
     cone: bool,
-    submodules: Nesting,
+    submodules: SubmoduleDepth,
     lfs: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Nesting {
+enum SubmoduleDepth {
     None,
     Direct,
     All,
 }
 
-impl Wanted {
+impl CheckoutRequest {
     /// `own` has the names of the run's repository: the one here and the one on its forge.
-    fn of(inputs: &Known, own: [&str; 2]) -> Result<Self, String> {
+    fn from_inputs(inputs: &ActionInputs, own: [&str; 2]) -> Result<Self, String> {
         let text = |name| inputs.get(name).to_owned();
         let is_true_or_empty = |name| inputs.get(name).is_empty() || inputs.is_true(name);
         let repository = match inputs.get("repository") {
@@ -83,26 +83,26 @@ impl Wanted {
             },
             tags: inputs.is_true("fetch-tags"),
             clean: is_true_or_empty("clean"),
-            sparse: patterns(inputs.get("sparse-checkout"))
+            sparse: parse_sparse_patterns(inputs.get("sparse-checkout"))
                 .map_err(|why| format!("sparse-checkout: {why}"))?,
             cone: is_true_or_empty("sparse-checkout-cone-mode"),
             submodules: match inputs.get("submodules").to_ascii_lowercase().as_str() {
-                "true" => Nesting::Direct,
-                "recursive" => Nesting::All,
-                _ => Nesting::None,
+                "true" => SubmoduleDepth::Direct,
+                "recursive" => SubmoduleDepth::All,
+                _ => SubmoduleDepth::None,
             },
             lfs: inputs.is_true("lfs"),
         })
     }
 
     /// What later steps can push with.
-    fn persisted(&self) -> Credentials {
+    fn persisted_credentials(&self) -> Credentials {
         if self.persist { self.credentials.clone() } else { Credentials::default() }
     }
 }
 
 /// A path relative to the workspace, without `.` and `..`. It may be absolute.
-fn below(workspace: &str, path: &str) -> Result<String, String> {
+fn relative_to_workspace(workspace: &str, path: &str) -> Result<String, String> {
     let whole = safe_fs::normalized(&Path::new(workspace).join(path));
     let rest =
         whole.strip_prefix(workspace).map_err(|_| format!("path: {path:?} is not in the workspace"))?;
@@ -110,7 +110,7 @@ fn below(workspace: &str, path: &str) -> Result<String, String> {
 }
 
 /// One pattern per line.
-fn patterns(text: &str) -> Result<Vec<String>, String> {
+fn parse_sparse_patterns(text: &str) -> Result<Vec<String>, String> {
     let all: Vec<String> =
         text.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect();
     if all.len() > MAX_PATTERNS || all.iter().any(|pattern| pattern.len() > 1024) {
@@ -123,42 +123,43 @@ fn patterns(text: &str) -> Result<Vec<String>, String> {
 }
 
 /// Whether an earlier checkout is there. As on GitHub, `clean` matters only then.
-async fn holds_checkout(ctx: &NativeContext, path: &str) -> Result<bool, String> {
+async fn holds_checkout(ctx: &StepContext, path: &str) -> Result<bool, String> {
     let (workspace, git) = (ctx.directories.workspace.clone(), Path::new(path).join(".git"));
-    let looked = blocking(move || {
+    let exists = blocking(move || {
         let root = safe_fs::open_root(&workspace)?;
         // An invalid path is refused later by the checkout itself.
         Ok(safe_fs::open_beneath(root.as_fd(), &git, OFlags::PATH).is_ok())
     })
     .await;
-    looked.map_err(|error: io::Error| format!("cannot open the workspace: {error}"))
+    exists.map_err(|error: io::Error| format!("cannot open the workspace: {error}"))
 }
 
-pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone, String> {
+pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
     let (id, repo) =
         ctx.repo.as_ref().ok_or("there is no repository to check out: this run belongs to none")?;
     let named = ctx.env.iter().rev().find(|(name, _)| name == "GITHUB_REPOSITORY");
-    let inputs = known(ctx, Native::Checkout, with).await;
-    let mut wanted = Wanted::of(&inputs, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
-    wanted.path = below(&ctx.workspace.path, &wanted.path)?;
-    let allows_forks = inputs.is_true(fork_guard::INPUT);
-    if !wanted.repository.is_empty() {
+    let inputs = check_inputs(ctx, Native::Checkout, with).await;
+    let mut request =
+        CheckoutRequest::from_inputs(&inputs, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
+    request.path = relative_to_workspace(&ctx.workspace.path, &request.path)?;
+    let allows_forks = inputs.is_true(fork_guard::ALLOW_UNSAFE_INPUT);
+    if !request.repository.is_empty() {
         if !allows_forks {
             fork_guard::check_repository(
-                &ctx.parts.replica.state(),
+                &ctx.node.replica.state(),
                 &ctx.event,
-                &wanted.repository,
-                &wanted.git_ref,
+                &request.repository,
+                &request.git_ref,
             )?;
         }
-        return other(ctx, wanted).await;
+        return check_out_other_repository(ctx, request).await;
     }
-    let url = ctx.parts.mirrors.url_of(repo)?;
+    let url = ctx.node.mirrors.url_of(repo)?;
     let owner = ctx.owner().await.map_err(|error| format!("{}: {error}", ctx.directories.spool.display()))?;
     let web = if url.is_http() { None } else { web_url(repo) };
-    let Pushing { origin, config } =
-        wanted.persisted().prepare(ctx, web.as_ref().unwrap_or(&url), owner).await?;
-    let Wanted { path, git_ref, depth, tags, .. } = wanted;
+    let PushConfig { origin, config } =
+        request.persisted_credentials().prepare(ctx, web.as_ref().unwrap_or(&url), owner).await?;
+    let CheckoutRequest { path, git_ref, depth, tags, .. } = request;
     // Fetch a commit by its id, so that one that is no longer on a branch is found too.
     let commit = git_ref.to_ascii_lowercase();
     let (built_ref, built_commit) = ctx.event.built();
@@ -171,42 +172,43 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         (false, true) => (String::new(), commit),
         (false, false) => (git_ref, String::new()),
     };
-    let (parts, credential_scope) = (&ctx.parts, repo.credential_scope(&ctx.event, &url.repository()));
-    let sparse = (!wanted.sparse.is_empty()).then_some(Sparse { patterns: wanted.sparse, cone: wanted.cone });
-    let submodules = match wanted.submodules {
-        Nesting::None => None,
+    let (node, credential_scope) = (&ctx.node, repo.credential_scope(&ctx.event, &url.repository()));
+    let sparse =
+        (!request.sparse.is_empty()).then_some(Sparse { patterns: request.sparse, cone: request.cone });
+    let submodules = match request.submodules {
+        SubmoduleDepth::None => None,
         nesting => Some(Submodules {
-            mirrors: parts.mirrors.clone(),
+            mirrors: node.mirrors.clone(),
             repo: *id,
             url: url.clone(),
             credential_scope: credential_scope.clone(),
             // Mirrors that were filled with credentials are shared, so a fork must not even try its own.
-            job_url: wanted
+            job_url: request
                 .credentials
-                .for_fetching(web.as_ref().unwrap_or(&url))?
+                .fetch_url(web.as_ref().unwrap_or(&url))?
                 .filter(|_| ctx.event.may_use(Resource::Submodules)),
-            recursive: nesting == Nesting::All,
+            recursive: nesting == SubmoduleDepth::All,
         }),
     };
-    let large_files = wanted.lfs.then(|| LargeFiles { url: url.clone(), credential_scope });
+    let large_files = request.lfs.then(|| LargeFiles { url: url.clone(), credential_scope });
     let source = Source { repo: *id, url, git_ref: wanted_ref, commit: wanted_commit };
     let since = Instant::now();
     let Point { git_ref, commit } = match merge {
         Some(merge) => {
-            parts.mirrors.ensure_merge(&source, merge).await.map_err(|e| e.to_string())?;
+            node.mirrors.ensure_merge(&source, merge).await.map_err(|e| e.to_string())?;
             Point { git_ref: built_ref.to_owned(), commit: built_commit.to_owned() }
         }
-        None => parts.mirrors.ensure(&source).await.map_err(|e| e.to_string())?,
+        None => node.mirrors.ensure(&source).await.map_err(|e| e.to_string())?,
     };
     // An earlier job may have pushed a tag since this node has fetched the commit.
     if (depth == 0 || tags)
-        && let Err(error) = parts.mirrors.refresh(&source, since).await
+        && let Err(error) = node.mirrors.refresh(&source, since).await
     {
-        ctx.lines.warn(&format!("branches and tags may be out of date: {error}")).await;
+        ctx.output.warn(&format!("branches and tags may be out of date: {error}")).await;
     }
-    let mirror: PathBuf = parts.mirrors.dir(*id);
+    let mirror: PathBuf = node.mirrors.dir(*id);
     if merge.is_none() {
-        fork_guard::check_commit(&parts.mirrors, &ctx.event, &source, &commit, allows_forks).await?;
+        fork_guard::check_commit(&node.mirrors, &ctx.event, &source, &commit, allows_forks).await?;
     }
     // The published action gives the ref as the step spells it.
     let spelled = if merge.is_some() || source.git_ref.is_empty() { &git_ref } else { &source.git_ref };
@@ -215,7 +217,7 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
     // Images that the job's own engine builds may get a copy of the workspace, but never the mirror's objects.
     let shares_objects = ctx.event.may_use(Resource::GitObjects) && ctx.engine.is_none();
     let staged = Checkout {
-        objects_seen_at: shares_objects.then(|| parts.seen(&mirror.join("objects"), OBJECTS)),
+        objects_seen_at: shares_objects.then(|| node.path_in_job(&mirror.join("objects"), GIT_OBJECTS_MOUNT)),
         over: None,
         mirror,
         origin,
@@ -232,29 +234,31 @@ pub(super) async fn run(ctx: &NativeContext, with: &Inputs) -> Result<NativeDone
         submodules,
         large_files,
         owner,
-        timeout: parts.options.git_timeout,
-        writing: Some(ctx.writing.clone()),
+        timeout: node.options.git_timeout,
+        writing: Some(ctx.write_guard.clone()),
     };
-    put(ctx, staged, wanted.clean).await?;
-    Ok(NativeDone { outputs, ..NativeDone::default() })
+    write_checkout(ctx, staged, request.clean).await?;
+    Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 
 /// Checks out. Unless it must be `clean`, the untracked files of an earlier checkout of the same repository stay.
-async fn put(ctx: &NativeContext, mut wanted: Checkout, clean: bool) -> Result<(), String> {
+async fn write_checkout(ctx: &StepContext, mut request: Checkout, clean: bool) -> Result<(), String> {
     let record =
-        ctx.directories.staging.join(format!("checkout-{}", hex::encode(Sha256::digest(&wanted.path))));
-    let (mirror, commit) = (wanted.mirror.to_string_lossy().into_owned(), wanted.commit.clone());
-    if !clean && holds_checkout(ctx, &wanted.path).await? {
+        ctx.directories.staging.join(format!("checkout-{}", hex::encode(Sha256::digest(&request.path))));
+    let (mirror, commit) = (request.mirror.to_string_lossy().into_owned(), request.commit.clone());
+    if !clean && holds_checkout(ctx, &request.path).await? {
         let earlier = tokio::fs::read_to_string(&record).await.unwrap_or_default();
-        wanted.over = match earlier.split_once(' ') {
+        request.over = match earlier.split_once(' ') {
             Some((earlier, from)) if from == mirror => Some(earlier.to_owned()),
             // Another repository. The same one has a second mirror with its history.
-            Some((_, from)) if Path::new(from).with_extension("") != wanted.mirror.with_extension("") => None,
+            Some((_, from)) if Path::new(from).with_extension("") != request.mirror.with_extension("") => {
+                None
+            }
             _ => Some(commit.clone()),
         };
     }
-    for line in checkout(wanted).await.map_err(|e| e.to_string())? {
-        ctx.lines.say(&line).await;
+    for line in checkout(request).await.map_err(|e| e.to_string())? {
+        ctx.output.write_line(&line).await;
     }
     let written = tokio::fs::write(&record, format!("{commit} {mirror}")).await;
     written.map_err(|error| format!("cannot write {}: {error}", record.display()))
@@ -262,38 +266,43 @@ async fn put(ctx: &NativeContext, mut wanted: Checkout, clean: bool) -> Result<(
 
 /// The URL of the run's repository on its forge's web server, if that is known.
 fn web_url(repo: &Repo) -> Option<CloneUrl> {
-    let server = urls::of(repo).server;
+    let server = urls::forge_urls(repo).server;
     CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), urls::repository(repo))).ok()
 }
 
 /// Checks out a commit of another repository of the same forge. Reads only what the step's `token`
 /// or `ssh-key` allows: the job has no right to the credentials of the run's repository.
-async fn other(ctx: &NativeContext, wanted: Wanted) -> Result<NativeDone, String> {
+async fn check_out_other_repository(
+    ctx: &StepContext,
+    request: CheckoutRequest,
+) -> Result<BuiltinOutput, String> {
     // Not from the environment: the job could name any server there.
-    let server = ctx.repo.as_ref().map(|(_, repo)| urls::of(repo).server).filter(|server| !server.is_empty());
+    let server =
+        ctx.repo.as_ref().map(|(_, repo)| urls::forge_urls(repo).server).filter(|server| !server.is_empty());
     let server = server.ok_or("repository: the run's own repository has no URL with http or https")?;
-    if wanted.submodules != Nesting::None || wanted.lfs {
+    if request.submodules != SubmoduleDepth::None || request.lfs {
         return Err(
             "repository: submodules and lfs are supported only for the run's own repository".to_owned()
         );
     }
-    let url = CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), wanted.repository));
+    let url = CloneUrl::parse(&format!("{}/{}", server.trim_end_matches('/'), request.repository));
     let url = url.map_err(|error| format!("repository: {error}"))?;
-    let url = wanted.credentials.for_fetching(&url)?.unwrap_or(url);
+    let url = request.credentials.fetch_url(&url)?.unwrap_or(url);
     let repository = ActionRepository { url: url.clone(), trust: Trust::Registered };
-    let brought =
-        ctx.parts.mirrors.bring_other(&repository, &wanted.git_ref, wanted.depth != 1 || wanted.tags);
-    let (mirror, Point { git_ref, commit }) = brought.await.map_err(|error| match error {
-        git::Error::NoSuchCommit { .. } if wanted.credentials == Credentials::default() => {
+    let fetched =
+        ctx.node.mirrors.bring_other(&repository, &request.git_ref, request.depth != 1 || request.tags);
+    let (mirror, Point { git_ref, commit }) = fetched.await.map_err(|error| match error {
+        git::Error::NoSuchCommit { .. } if request.credentials == Credentials::default() => {
             format!("{error}; a private repository needs `token` or `ssh-key`")
         }
         error => error.to_string(),
     })?;
     let owner = ctx.owner().await.map_err(|error| format!("{}: {error}", ctx.directories.spool.display()))?;
-    let Pushing { origin, config } = wanted.persisted().prepare(ctx, &url, owner).await?;
-    let outputs = [("ref", &wanted.git_ref), ("commit", &commit)];
+    let PushConfig { origin, config } = request.persisted_credentials().prepare(ctx, &url, owner).await?;
+    let outputs = [("ref", &request.git_ref), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
-    let sparse = (!wanted.sparse.is_empty()).then_some(Sparse { patterns: wanted.sparse, cone: wanted.cone });
+    let sparse =
+        (!request.sparse.is_empty()).then_some(Sparse { patterns: request.sparse, cone: request.cone });
     let staged = Checkout {
         objects_seen_at: None,
         over: None,
@@ -302,39 +311,42 @@ async fn other(ctx: &NativeContext, wanted: Wanted) -> Result<NativeDone, String
         config,
         staging: ctx.directories.staging.join(ctx.order.to_string()),
         workspace: ctx.directories.workspace.clone(),
-        path: wanted.path,
+        path: request.path,
         git_ref,
         commit,
-        depth: wanted.depth,
-        tags: wanted.tags,
+        depth: request.depth,
+        tags: request.tags,
         sparse,
         submodules: None,
         large_files: None,
         owner,
-        timeout: ctx.parts.options.git_timeout,
-        writing: Some(ctx.writing.clone()),
+        timeout: ctx.node.options.git_timeout,
+        writing: Some(ctx.write_guard.clone()),
     };
-    put(ctx, staged, wanted.clean).await?;
-    Ok(NativeDone { outputs, ..NativeDone::default() })
+    write_checkout(ctx, staged, request.clean).await?;
+    Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn wanted(with: &[(&str, &str)]) -> Result<Wanted, String> {
+    fn request(with: &[(&str, &str)]) -> Result<CheckoutRequest, String> {
         let with = with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Wanted::of(&Known(with), ["app", "team/app"])
+        CheckoutRequest::from_inputs(&ActionInputs(with), ["app", "team/app"])
     }
 
     #[test]
     fn odd_depths_and_flags_mean_what_they_mean_to_the_published_action() -> Result<(), String> {
         for (text, depth) in [("-1", 0), ("all", 0), ("2.5", 2)] {
-            assert_eq!(wanted(&[("fetch-depth", text)])?.depth, depth, "{text}");
+            assert_eq!(request(&[("fetch-depth", text)])?.depth, depth, "{text}");
         }
         let odd =
-            wanted(&[("clean", "yes"), ("lfs", "1"), ("submodules", "yes"), ("persist-credentials", "")])?;
-        assert_eq!((odd.clean, odd.lfs, odd.submodules, odd.persist), (false, false, Nesting::None, false));
+            request(&[("clean", "yes"), ("lfs", "1"), ("submodules", "yes"), ("persist-credentials", "")])?;
+        assert_eq!(
+            (odd.clean, odd.lfs, odd.submodules, odd.persist),
+            (false, false, SubmoduleDepth::None, false)
+        );
         Ok(())
     }
 
@@ -353,22 +365,25 @@ mod tests {
             ("sparse-checkout-cone-mode", "false"),
             ("token", "x"),
         ];
-        let found = wanted(&all)?;
+        let found = request(&all)?;
         assert_eq!((found.path.as_str(), found.git_ref.as_str(), found.depth), ("sub", "v1", 0));
-        assert_eq!(found.persisted().token, "x");
-        assert!(!found.clean && wanted(&[])?.clean);
-        assert_eq!((found.submodules, found.lfs, found.tags, found.cone), (Nesting::All, true, true, false));
+        assert_eq!(found.persisted_credentials().token, "x");
+        assert!(!found.clean && request(&[])?.clean);
+        assert_eq!(
+            (found.submodules, found.lfs, found.tags, found.cone),
+            (SubmoduleDepth::All, true, true, false)
+        );
         assert_eq!(found.sparse, ["src", "!docs"]);
         assert_eq!(
-            ["", "/w/a", "./b/../a/"].map(|path| below("/w", path).ok()),
+            ["", "/w/a", "./b/../a/"].map(|path| relative_to_workspace("/w", path).ok()),
             ["", "a", "a"].map(|it| Some(it.to_owned()))
         );
-        assert!(["..", "/wide", "a/../../b"].iter().all(|path| below("/w", path).is_err()));
+        assert!(["..", "/wide", "a/../../b"].iter().all(|path| relative_to_workspace("/w", path).is_err()));
         for (bad, name) in [
             (("repository", "other/../app"), "repository"),
             (("sparse-checkout", "src\n--stdin"), "sparse-checkout"),
         ] {
-            let why = wanted(&[bad]).err().ok_or("it was taken")?;
+            let why = request(&[bad]).err().ok_or("it was taken")?;
             assert!(why.starts_with(name), "{why}");
         }
         Ok(())

@@ -11,50 +11,50 @@ use storage::caches::CHUNK_BYTES;
 use tokio::runtime::Handle;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
-use super::context::NativeContext;
-use crate::node::services::Parts;
+use super::context::StepContext;
+use crate::node::services::NodeServices;
 
 /// The job's container.
 #[derive(Clone)]
-pub(super) struct Inside {
-    parts: Arc<Parts>,
+pub(super) struct ContainerFiles {
+    node: Arc<NodeServices>,
     id: ContainerId,
     /// The home directory, as an absolute path without a trailing slash.
     pub(super) home: String,
 }
 
-impl Inside {
+impl ContainerFiles {
     /// None if this node runs jobs as plain processes.
-    pub(super) async fn of(ctx: &NativeContext) -> Result<Option<Self>, String> {
-        let Some(beside) = ctx.parts.executor.beside() else { return Ok(None) };
-        let found = ctx.parts.container(ctx.attempt, ctx.fence).await.map_err(|e| e.to_string())?;
+    pub(super) async fn open(ctx: &StepContext) -> Result<Option<Self>, String> {
+        let Some(beside) = ctx.node.executor.beside() else { return Ok(None) };
+        let found = ctx.node.find_job_container(ctx.attempt, ctx.fence).await.map_err(|e| e.to_string())?;
         let id = found.ok_or("the job's container no longer exists")?.id;
-        let home = home(ctx, beside, &id).await?;
+        let home = find_home(ctx, beside, &id).await?;
         if !home.starts_with('/') || home.split('/').any(|part| part == "..") {
             return Err(format!("HOME is {home:?}, which is not an absolute path"));
         }
-        Ok(Some(Self { parts: Arc::clone(&ctx.parts), id, home: home.trim_end_matches('/').to_owned() }))
+        Ok(Some(Self { node: Arc::clone(&ctx.node), id, home: home.trim_end_matches('/').to_owned() }))
     }
 
     fn beside(&self) -> io::Result<&dyn Beside> {
-        Ok(self.parts.executor.beside().ok_or(io::ErrorKind::Unsupported)?)
+        Ok(self.node.executor.beside().ok_or(io::ErrorKind::Unsupported)?)
     }
 
     /// A tar archive of an absolute path. None if the path does not exist. Blocking.
-    pub(super) fn take(&self, path: &Path) -> io::Result<Option<Box<dyn Read>>> {
-        let taken = Handle::current().block_on(self.beside()?.take(&self.id, &path.to_string_lossy()));
-        let Some(tar) = taken.map_err(io::Error::other)? else { return Ok(None) };
+    pub(super) fn download_tar(&self, path: &Path) -> io::Result<Option<Box<dyn Read>>> {
+        let downloaded = Handle::current().block_on(self.beside()?.take(&self.id, &path.to_string_lossy()));
+        let Some(tar) = downloaded.map_err(io::Error::other)? else { return Ok(None) };
         Ok(Some(Box::new(SyncIoBridge::new(StreamReader::new(tar.map_err(io::Error::other))))))
     }
 
     /// Unpacks a tar archive at the root while `write` makes it on a blocking thread. The engine locks the
-    /// container meanwhile, so `write` must not call [`Self::take`].
-    pub(super) async fn give(
+    /// container meanwhile, so `write` must not call [`Self::download_tar`].
+    pub(super) async fn upload_tar(
         &self,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
     ) -> io::Result<()> {
         let (to, from) = tokio::io::duplex(2 * CHUNK_BYTES);
-        let given = async {
+        let uploaded = async {
             // `write` may do other work first, and may have nothing for the container: then it has only zeros.
             let mut tar = ReaderStream::with_capacity(from, CHUNK_BYTES);
             let Some(first) = tar.try_next().await?.filter(|first| first[0] != 0) else { return Ok(()) };
@@ -65,30 +65,30 @@ impl Inside {
             let mut to = BufWriter::with_capacity(CHUNK_BYTES, SyncIoBridge::new(to));
             write(&mut to).and_then(|()| to.flush())
         });
-        match tokio::join!(written, given) {
+        match tokio::join!(written, uploaded) {
             // Either failure causes the other.
-            (Err(written), Err(given)) => Err(io::Error::other(format!("{given}; {written}"))),
-            (written, given) => written.and(given),
+            (Err(written), Err(uploaded)) => Err(io::Error::other(format!("{uploaded}; {written}"))),
+            (written, uploaded) => written.and(uploaded),
         }
     }
 }
 
 /// The home directory that steps see: from their environment, the container's environment, or /etc/passwd.
-async fn home(ctx: &NativeContext, beside: &dyn Beside, id: &ContainerId) -> Result<String, String> {
-    let said = |env: &[(String, String)]| {
+async fn find_home(ctx: &StepContext, beside: &dyn Beside, id: &ContainerId) -> Result<String, String> {
+    let home_in = |env: &[(String, String)]| {
         let home = env.iter().rev().find(|(name, value)| name == "HOME" && !value.is_empty());
         home.map(|(_, value)| value.clone())
     };
-    if let Some(home) = said(&ctx.env) {
+    if let Some(home) = home_in(&ctx.env) {
         return Ok(home);
     }
-    let made = beside.made_with(id).await.map_err(|e| e.to_string())?;
-    if let Some(home) = said(&made.env) {
+    let config = beside.made_with(id).await.map_err(|e| e.to_string())?;
+    if let Some(home) = home_in(&config.env) {
         return Ok(home);
     }
-    let user = made.user.split(':').next().filter(|user| !user.is_empty()).unwrap_or("0").to_owned();
-    let taken = beside.take(id, "/etc/passwd").await.map_err(|e| e.to_string())?;
-    let Some(tar) = taken else { return Ok("/root".to_owned()) };
+    let user = config.user.split(':').next().filter(|user| !user.is_empty()).unwrap_or("0").to_owned();
+    let downloaded = beside.take(id, "/etc/passwd").await.map_err(|e| e.to_string())?;
+    let Some(tar) = downloaded else { return Ok("/root".to_owned()) };
     let read = spawn_blocking(move || {
         let mut tar = tar::Archive::new(SyncIoBridge::new(StreamReader::new(tar.map_err(io::Error::other))));
         let mut users = String::new();
@@ -100,10 +100,10 @@ async fn home(ctx: &NativeContext, beside: &dyn Beside, id: &ContainerId) -> Res
     let users = read.await.map_err(|join| join.to_string())?.map_err(|e| format!("/etc/passwd: {e}"))?;
     // For a user that the image does not know. The init uses the same default.
     let unknown = if user == "0" || user == "root" { "/root" } else { "/tmp" };
-    Ok(home_of(&users, &user).unwrap_or_else(|| unknown.to_owned()))
+    Ok(home_from_passwd(&users, &user).unwrap_or_else(|| unknown.to_owned()))
 }
 
-fn home_of(users: &str, user: &str) -> Option<String> {
+fn home_from_passwd(users: &str, user: &str) -> Option<String> {
     let fields = users.lines().map(|line| line.split(':').collect::<Vec<_>>());
     let mut own = fields.filter(|fields| fields.first() == Some(&user) || fields.get(2) == Some(&user));
     own.next()?.get(5).filter(|home| !home.is_empty()).map(|home| (*home).to_owned())
@@ -116,10 +116,10 @@ mod tests {
     #[test]
     fn a_users_home_is_in_the_list_by_name_or_number() {
         let users = "root:x:0:0:root:/root:/bin/sh\nme:x:1000:1000::/home/me:/bin/sh\nno:x:5\n";
-        assert_eq!(home_of(users, "0").as_deref(), Some("/root"));
-        assert_eq!(home_of(users, "me").as_deref(), Some("/home/me"));
-        assert_eq!(home_of(users, "1000").as_deref(), Some("/home/me"));
-        assert_eq!(home_of(users, "no"), None);
-        assert_eq!(home_of(users, "ghost"), None);
+        assert_eq!(home_from_passwd(users, "0").as_deref(), Some("/root"));
+        assert_eq!(home_from_passwd(users, "me").as_deref(), Some("/home/me"));
+        assert_eq!(home_from_passwd(users, "1000").as_deref(), Some("/home/me"));
+        assert_eq!(home_from_passwd(users, "no"), None);
+        assert_eq!(home_from_passwd(users, "ghost"), None);
     }
 }

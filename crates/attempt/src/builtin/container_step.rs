@@ -20,80 +20,83 @@ use storage::logs::Stream;
 use tracing::Instrument;
 use workflow::steps::{Args, Image, input_variable};
 
-use super::context::{Inputs, NativeContext};
+use super::context::{RawInputs, StepContext};
 use crate::inputs::workspace::{GITHUB_HOME, GITHUB_WORKSPACE};
 use crate::node::images::ImageSource;
-use crate::node::services::Parts;
+use crate::node::services::NodeServices;
 use crate::node::toolkit;
-use crate::steps::results::DockerDone;
+use crate::steps::results::ContainerStepOutput;
 
 /// GitHub's path of the files through which a step sets outputs and variables.
-const COMMANDS: &str = "/github/file_commands";
+const COMMAND_FILES_MOUNT: &str = "/github/file_commands";
 
 /// The error is a message for people.
 pub(crate) async fn run(
-    ctx: &NativeContext,
+    ctx: &StepContext,
     image: Image,
     credentials: Option<(String, String)>,
     entrypoint: String,
     args: Args,
-    with: &Inputs,
-) -> Result<DockerDone, String> {
-    let parts = &ctx.parts;
-    let beside = parts
+    with: &RawInputs,
+) -> Result<ContainerStepOutput, String> {
+    let node = &ctx.node;
+    let beside = node
         .executor
         .beside()
         .ok_or("this node runs jobs as plain processes, so it cannot run container steps")?;
-    let (entrypoint, command) = command(&entrypoint, args);
+    let (entrypoint, command) = parse_command(&entrypoint, args);
     let files = ctx.directories.staging.join(format!("files-{}", ctx.order));
     let number = u16::try_from(ctx.order).map_err(|_| "the job has too many steps".to_owned())?;
     let part = Part::Step(number);
-    let is_there = find(parts, ctx, &part).await?.is_some();
+    let already_exists = find_container(node, ctx, &part).await?.is_some();
     // From here on the container may exist, whatever happens to this step.
-    let mut stop = Stop { ctx, part: Some(part.clone()) };
-    if is_there {
-        ctx.lines.say("The node was restarted. Output of the step from its start, as far as the engine has kept it:").await;
+    let mut stop = StopGuard { ctx, part: Some(part.clone()) };
+    if already_exists {
+        ctx.output.write_line("The node was restarted. Output of the step from its start, as far as the engine has kept it:").await;
     } else {
-        let (made, home) = (files.clone(), ctx.directories.step_home());
-        let made = spawn_blocking(move || make_files(&made).and_then(|()| make_writable(&home))).await;
-        made.map_err(|join| join.to_string())?.map_err(|e| format!("cannot make files for the step: {e}"))?;
+        let (created, home) = (files.clone(), ctx.directories.step_home());
+        let created =
+            spawn_blocking(move || create_command_files(&created).and_then(|()| make_writable(&home))).await;
+        created
+            .map_err(|join| join.to_string())?
+            .map_err(|e| format!("cannot make files for the step: {e}"))?;
     }
     let mut mounts = vec![
-        Mount::writable(files.clone(), COMMANDS),
+        Mount::writable(files.clone(), COMMAND_FILES_MOUNT),
         Mount::writable(ctx.directories.step_home(), GITHUB_HOME),
     ];
     mounts.extend(ctx.workspace.all_mounts(&ctx.directories));
     mounts.push(Mount::writable(ctx.directories.workspace.clone(), GITHUB_WORKSPACE));
-    mounts.extend(ctx.directories.given());
+    mounts.extend(ctx.directories.shared_mounts());
     mounts.extend(ctx.engine.iter().chain(&ctx.objects).cloned());
-    let access = toolkit::access(ctx.directories.clone()).await;
+    let access = toolkit::read_access(ctx.directories.clone()).await;
     let access = access.map_err(|e| format!("cannot read the job's runtime token: {e}"))?;
     mounts.extend(access.is_some().then(|| toolkit::mount(&ctx.directories)));
-    let caches = expansion::contexts::cache_access(&ctx.parts.replica.state(), ctx.attempt.job);
+    let caches = expansion::contexts::cache_access(&ctx.node.replica.state(), ctx.attempt.job);
     let defaults =
         access.zip(caches).map(|(access, caches)| access.variables(ctx.attempt, &caches)).unwrap_or_default();
     let is_pulled = matches!(image, Image::Name(_));
     let image = match image {
         Image::Name(name) => {
-            let name = image_of(&name).to_owned();
+            let name = image_name(&name).to_owned();
             beside.ensure_image_as(&name, credentials.as_ref()).await.map_err(|e| e.to_string())?;
             name
         }
         Image::Dockerfile { source, directory, file } => {
-            // The step may have changed the files since, and its container goes on with the first image.
-            let kept = ctx.directories.staging.join(format!("image-{}", ctx.order));
-            match tokio::fs::read_to_string(&kept).await {
-                Ok(image) if is_there => image,
+            // After a restart, reuse the image of the running container. The step may have changed the Dockerfile.
+            let image_file = ctx.directories.staging.join(format!("image-{}", ctx.order));
+            match tokio::fs::read_to_string(&image_file).await {
+                Ok(image) if already_exists => image,
                 _ => {
-                    let image = build(ctx, beside, source.as_deref(), &directory, &file).await?;
-                    let written = tokio::fs::write(&kept, &image).await;
-                    written.map_err(|error| format!("cannot write {}: {error}", kept.display()))?;
+                    let image = build_image(ctx, beside, source.as_deref(), &directory, &file).await?;
+                    let written = tokio::fs::write(&image_file, &image).await;
+                    written.map_err(|error| format!("cannot write {}: {error}", image_file.display()))?;
                     image
                 }
             }
         }
     };
-    let devices = parts.devices(ctx.attempt.job, &ctx.event).map_err(|e| e.to_string())?;
+    let devices = node.devices(ctx.attempt.job, &ctx.event).map_err(|e| e.to_string())?;
     let spec = BesideSpec {
         attempt: ctx.attempt,
         fence: ctx.fence,
@@ -109,48 +112,52 @@ pub(crate) async fn run(
         entrypoint,
         command,
         resources: ctx.resources,
-        pids: parts.options.pids,
+        pids: node.options.pids,
         slot: ctx.slot,
         extras: Extras { devices, cpu_weight_millis: ctx.cpu_weight_millis, ..Extras::default() },
         lease: ctx.lease.clone(),
     };
     let source =
-        ImageSource { executor: &*parts.executor, name: &spec.image, credentials: credentials.as_ref() };
+        ImageSource { executor: &*node.executor, name: &spec.image, credentials: credentials.as_ref() };
     let start = || beside.start_beside(spec.clone(), true);
-    let started = if is_pulled { source.pull_again_for(start).await } else { start().await };
+    let started = if is_pulled { source.with_repull(start).await } else { start().await };
     let (id, mut output) = started.map_err(|e| e.to_string())?;
     while let Some(bytes) = output.next().await {
         match bytes {
-            Ok(bytes) => ctx.lines.output(Stream::Stdout, bytes.to_vec()).await,
+            Ok(bytes) => ctx.output.write(Stream::Stdout, bytes.to_vec()).await,
             Err(error) => {
-                ctx.lines.warn(&format!("some output of the step was lost: {error}")).await;
+                ctx.output.warn(&format!("some output of the step was lost: {error}")).await;
                 break;
             }
         }
     }
-    let exit = parts.executor.wait(&id).await.map_err(|e| e.to_string())?;
+    let exit = node.executor.wait(&id).await.map_err(|e| e.to_string())?;
     if exit.oom_killed {
-        ctx.lines.say(&ctx.size.out_of_memory()).await;
+        ctx.output.write_line(&ctx.size.out_of_memory_message()).await;
     }
     // The container is removed after its result is stored. Until then a restarted node must find it, or the
     // step would run again.
     stop.part = None;
-    let read = spawn_blocking(move || read_files(&files)).await;
+    let read = spawn_blocking(move || read_command_files(&files)).await;
     let (files, bad_files) = read.map_err(|join| join.to_string())??;
-    Ok(DockerDone { exit_code: i32::try_from(exit.code).unwrap_or(i32::MAX), files, bad_files })
+    Ok(ContainerStepOutput { exit_code: i32::try_from(exit.code).unwrap_or(i32::MAX), files, bad_files })
 }
 
 /// The step's container, if it was started before a restart.
-async fn find(parts: &Parts, ctx: &NativeContext, part: &Part) -> Result<Option<ContainerId>, String> {
-    let all = parts.executor.list().await.map_err(|e| e.to_string())?;
-    let whose = (ctx.attempt, ctx.fence);
-    Ok(all.into_iter().find(|f| (f.attempt, f.fence) == whose && f.part == *part).map(|found| found.id))
+async fn find_container(
+    node: &NodeServices,
+    ctx: &StepContext,
+    part: &Part,
+) -> Result<Option<ContainerId>, String> {
+    let all = node.executor.list().await.map_err(|e| e.to_string())?;
+    let owner = (ctx.attempt, ctx.fence);
+    Ok(all.into_iter().find(|f| (f.attempt, f.fence) == owner && f.part == *part).map(|found| found.id))
 }
 
 /// Entrypoint and arguments.
-type Command = (Option<Vec<String>>, Option<Vec<String>>);
+type CommandLine = (Option<Vec<String>>, Option<Vec<String>>);
 
-fn command(entrypoint: &str, args: Args) -> Command {
+fn parse_command(entrypoint: &str, args: Args) -> CommandLine {
     let entrypoint = Some(entrypoint.trim()).filter(|program| !program.is_empty());
     let args = match args {
         Args::List(args) => Some(args),
@@ -188,8 +195,8 @@ fn split_arguments(text: &str) -> Vec<String> {
 }
 
 /// Builds the image of an action from its Dockerfile. The output becomes part of the step's.
-async fn build(
-    ctx: &NativeContext,
+async fn build_image(
+    ctx: &StepContext,
     beside: &dyn Beside,
     source: Option<&ActionSource>,
     directory: &str,
@@ -218,26 +225,26 @@ async fn build(
         drop(say);
         built
     };
-    let told = async {
+    let forwarding = async {
         while let Some(line) = lines.recv().await {
-            ctx.lines.output(Stream::Stdout, line).await;
+            ctx.output.write(Stream::Stdout, line).await;
         }
     };
-    let (built, ()) = tokio::join!(built, told);
+    let (built, ()) = tokio::join!(built, forwarding);
     built.map_err(|error| format!("cannot build the image of {}: {error}", whole.display()))
 }
 
 /// The step's environment, with its inputs as `INPUT_` variables and the paths of the command files.
-fn environment(of_step: &[(String, String)], with: &Inputs) -> Vec<(String, String)> {
+fn environment(step_env: &[(String, String)], with: &RawInputs) -> Vec<(String, String)> {
     let mut env = Vec::new();
     // If a name occurs twice, keep only the last value, because programs differ in which one they read.
-    for (at, (name, value)) in of_step.iter().enumerate() {
-        if of_step[at + 1..].iter().all(|(later, _)| later != name) {
+    for (at, (name, value)) in step_env.iter().enumerate() {
+        if step_env[at + 1..].iter().all(|(later, _)| later != name) {
             env.push((name.clone(), value.clone()));
         }
     }
     env.extend(with.iter().map(|(input, value)| (input_variable(input), value.clone())));
-    env.extend(FILES.map(|(file, variable)| (variable.to_owned(), format!("{COMMANDS}/{file}"))));
+    env.extend(FILES.map(|(file, variable)| (variable.to_owned(), format!("{COMMAND_FILES_MOUNT}/{file}"))));
     env
 }
 
@@ -248,7 +255,7 @@ fn make_writable(directory: &Path) -> io::Result<()> {
 }
 
 /// Creates empty files that any user of the container can write. Blocking.
-fn make_files(directory: &Path) -> io::Result<()> {
+fn create_command_files(directory: &Path) -> io::Result<()> {
     safe_fs::remove_tree(directory)?;
     make_writable(directory)?;
     for (file, _) in FILES {
@@ -261,7 +268,7 @@ fn make_files(directory: &Path) -> io::Result<()> {
 
 /// Reads the step's files. The second value has a bit for each file that is too large or cannot be read. Does
 /// not follow symbolic links that the step may have put there. Blocking.
-fn read_files(directory: &Path) -> Result<([Vec<u8>; 5], u8), String> {
+fn read_command_files(directory: &Path) -> Result<([Vec<u8>; 5], u8), String> {
     let root =
         safe_fs::open_root(directory).map_err(|e| format!("cannot open the files of the step: {e}"))?;
     let (mut all, mut bad) = (<[Vec<u8>; 5]>::default(), 0);
@@ -291,23 +298,23 @@ fn read_file(root: BorrowedFd<'_>, file: &str) -> Option<Vec<u8>> {
 
 /// Stops and removes the container of an abandoned step when dropped. Later work in the workspace waits for
 /// that.
-struct Stop<'a> {
-    ctx: &'a NativeContext,
+struct StopGuard<'a> {
+    ctx: &'a StepContext,
     /// None once the container no longer needs to be stopped.
     part: Option<Part>,
 }
 
-impl Drop for Stop<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         let Some(part) = self.part.take() else { return };
-        let (parts, whose) = (Arc::clone(&self.ctx.parts), (self.ctx.attempt, self.ctx.fence));
-        let tracker = self.ctx.writing.task_tracker().clone();
+        let (node, owner) = (Arc::clone(&self.ctx.node), (self.ctx.attempt, self.ctx.fence));
+        let tracker = self.ctx.write_guard.task_tracker().clone();
         let task = async move {
-            let all = parts.executor.list().await.unwrap_or_default();
+            let all = node.executor.list().await.unwrap_or_default();
             let same =
-                all.into_iter().find(|found| (found.attempt, found.fence) == whose && found.part == part);
+                all.into_iter().find(|found| (found.attempt, found.fence) == owner && found.part == part);
             if let Some(found) = same {
-                end(&parts, &found.id).await;
+                stop_and_remove(&node, &found.id).await;
             }
         };
         tracker.spawn(task.in_current_span());
@@ -315,8 +322,8 @@ impl Drop for Stop<'_> {
 }
 
 /// Errors are only logged, because the end of the attempt removes the container at the latest.
-async fn end(parts: &Parts, id: &ContainerId) {
-    for done in [parts.executor.stop(id, parts.options.grace).await, parts.executor.remove(id).await] {
+async fn stop_and_remove(node: &NodeServices, id: &ContainerId) {
+    for done in [node.executor.stop(id, node.options.grace).await, node.executor.remove(id).await] {
         if let Err(error) = done {
             tracing::warn!(?id, %error, "cannot end the container of a step yet");
         }
@@ -324,7 +331,7 @@ async fn end(parts: &Parts, id: &ContainerId) {
 }
 
 /// The image in `docker://IMAGE`.
-pub(crate) fn image_of(uses: &str) -> &str {
+pub(crate) fn image_name(uses: &str) -> &str {
     uses.strip_prefix("docker://").unwrap_or(uses)
 }
 
@@ -332,7 +339,7 @@ pub(crate) fn image_of(uses: &str) -> &str {
 mod tests {
     use super::*;
 
-    fn with(all: &[(&str, &str)]) -> Inputs {
+    fn with(all: &[(&str, &str)]) -> RawInputs {
         all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
@@ -340,15 +347,15 @@ mod tests {
     fn container_step_command_and_environment_come_from_the_step() {
         let words = |words: &[&str]| Some(words.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>());
         let text = |args: &str| Args::Text(args.to_owned());
-        let found = command("/bin/sh", text("-c \"echo 'a b'\" x"));
+        let found = parse_command("/bin/sh", text("-c \"echo 'a b'\" x"));
         assert_eq!(found, (words(&["/bin/sh"]), words(&["-c", "echo 'a b'", "x"])));
-        assert_eq!(command("", text(" ")), (None, None));
-        assert_eq!(command("", Args::List(Vec::new())), (None, Some(Vec::new())));
+        assert_eq!(parse_command("", text(" ")), (None, None));
+        assert_eq!(parse_command("", Args::List(Vec::new())), (None, Some(Vec::new())));
         let found = split_arguments(r#" it's v1\.2 "" a\"b \\"c d" "e""f" "open end"#);
         assert_eq!(found, ["it's", r"v1\.2", "", "a\"b", r"\c d", "e\"f", "open end"]);
-        let of_step =
+        let step_env =
             [("A", "0"), ("B", "2"), ("A", "1")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let env = environment(&of_step, &with(&[("my input", "x")]));
+        let env = environment(&step_env, &with(&[("my input", "x")]));
         assert_eq!(env.iter().filter(|(name, _)| name == "A").count(), 1);
         let has = |name: &str, value: &str| env.contains(&(name.to_owned(), value.to_owned()));
         assert!(
@@ -360,20 +367,20 @@ mod tests {
     fn files_are_read_through_no_link_and_not_without_end() -> Result<(), Box<dyn std::error::Error>> {
         let dir = tempfile::tempdir()?;
         let files = dir.path().join("files");
-        make_files(&files)?;
+        create_command_files(&files)?;
         fs::write(files.join("output"), "a=b")?;
         fs::remove_file(files.join("state"))?;
-        let (read, bad) = read_files(&files)?;
+        let (read, bad) = read_command_files(&files)?;
         assert_eq!((read[0].as_slice(), bad), (&b"a=b"[..], 0));
         fs::write(dir.path().join("secret"), "x")?;
         std::os::unix::fs::symlink(dir.path().join("secret"), files.join("state"))?;
         fs::write(files.join("summary"), vec![b'x'; MAX_FILE + 1])?;
-        let (read, bad) = read_files(&files)?;
+        let (read, bad) = read_command_files(&files)?;
         let bad = FILES.iter().enumerate().filter(|(at, _)| bad & (1 << at) != 0).map(|(_, (_, name))| *name);
         assert_eq!(bad.collect::<Vec<_>>(), ["GITHUB_STEP_SUMMARY", "GITHUB_STATE"]);
         assert!(read[1..].iter().all(Vec::is_empty), "nothing of them is taken");
-        make_files(&files)?;
-        assert_eq!(read_files(&files)?, (<[Vec<u8>; 5]>::default(), 0));
+        create_command_files(&files)?;
+        assert_eq!(read_command_files(&files)?, (<[Vec<u8>; 5]>::default(), 0));
         Ok(())
     }
 }

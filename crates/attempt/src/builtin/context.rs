@@ -10,18 +10,18 @@ use storage::logs::Stream;
 use tokio::sync::mpsc;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use crate::disk::directories::Directories;
-use crate::inputs::size::Size;
+use crate::disk::directories::AttemptDirectory;
+use crate::inputs::size::JobSize;
 use crate::inputs::workspace::Workspace;
-use crate::node::services::Parts;
+use crate::node::services::NodeServices;
 
 /// Evaluated inputs of an action, by name.
-pub(crate) type Inputs = BTreeMap<String, String>;
+pub(crate) type RawInputs = BTreeMap<String, String>;
 
 /// Everything that an action can use.
 #[derive(Clone)]
-pub(crate) struct NativeContext {
-    pub(crate) parts: Arc<Parts>,
+pub(crate) struct StepContext {
+    pub(crate) node: Arc<NodeServices>,
     pub(crate) attempt: AttemptId,
     pub(crate) fence: Fence,
     pub(crate) slot: u16,
@@ -29,12 +29,12 @@ pub(crate) struct NativeContext {
     /// Resources of the job's own container.
     pub(crate) resources: Resources,
     pub(crate) cpu_weight_millis: Option<u32>,
-    /// That of the whole job.
-    pub(crate) size: Size,
+    /// The resources of the whole job, including its services.
+    pub(crate) size: JobSize,
     pub(crate) workspace: Workspace,
     pub(crate) repo: Option<(RepoId, Repo)>,
     pub(crate) event: Arc<Event>,
-    pub(crate) directories: Directories,
+    pub(crate) directories: AttemptDirectory,
     /// The socket of the job's own Docker engine.
     pub(crate) engine: Option<Mount>,
     /// The git objects that checkouts share with the mirror.
@@ -45,12 +45,12 @@ pub(crate) struct NativeContext {
     pub(crate) env: Vec<(String, String)>,
     /// Loose files that earlier steps of this attempt uploaded.
     pub(crate) uploaded: Vec<Artifact>,
-    pub(crate) lines: Lines,
+    pub(crate) output: OutputSender,
     /// Held while anything is written into the workspace, even after this future was dropped.
-    pub(crate) writing: TaskTrackerToken,
+    pub(crate) write_guard: TaskTrackerToken,
 }
 
-impl NativeContext {
+impl StepContext {
     /// The job's user and group on this machine. None if that is this process's user.
     pub(super) async fn owner(&self) -> std::io::Result<Option<(u32, u32)>> {
         // The init has created the spool as that user.
@@ -59,25 +59,25 @@ impl NativeContext {
     }
 }
 
-pub(crate) type Line = (Stream, Vec<u8>);
+pub(crate) type OutputChunk = (Stream, Vec<u8>);
 
 #[derive(Debug, Clone)]
-pub(crate) struct Lines(pub(crate) mpsc::Sender<Line>);
+pub(crate) struct OutputSender(pub(crate) mpsc::Sender<OutputChunk>);
 
-impl Lines {
-    pub(crate) async fn say(&self, line: &str) {
-        self.output(Stream::Stdout, format!("{line}\n").into_bytes()).await;
+impl OutputSender {
+    pub(crate) async fn write_line(&self, line: &str) {
+        self.write(Stream::Stdout, format!("{line}\n").into_bytes()).await;
     }
 
     /// Adds a warning, which also becomes an annotation of the job.
     pub(crate) async fn warn(&self, line: &str) {
         let escaped = line.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
-        self.say(&format!("::warning::{escaped}")).await;
+        self.write_line(&format!("::warning::{escaped}")).await;
     }
 
     /// Adds output. Secrets in it are masked and workflow commands take effect.
-    pub(crate) async fn output(&self, stream: Stream, bytes: Vec<u8>) {
+    pub(crate) async fn write(&self, stream: Stream, bytes: Vec<u8>) {
         // Sending fails when the attempt is over, and then nobody needs the output.
-        let _unheard = self.0.send((stream, bytes)).await;
+        let _unsent = self.0.send((stream, bytes)).await;
     }
 }

@@ -12,7 +12,7 @@ use git::CloneUrl;
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, fchown, openat, unlinkat};
 use rustix::io::Errno;
 
-use super::context::NativeContext;
+use super::context::StepContext;
 
 /// What a step can push with.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(super) struct Credentials {
 
 /// What a checkout needs so that later steps can push.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Pushing {
+pub(super) struct PushConfig {
     /// URL of `origin`.
     pub(super) origin: String,
     /// Text for git's configuration file.
@@ -43,12 +43,12 @@ impl Credentials {
             return Ok(None);
         }
         let url =
-            CloneUrl::parse(&over_ssh(&url.redacted(), &self.user)).and_then(|url| url.with_key(&self.key));
+            CloneUrl::parse(&to_ssh_url(&url.redacted(), &self.user)).and_then(|url| url.with_key(&self.key));
         url.map(Some).map_err(|error| format!("ssh-key: the URL for SSH {error}"))
     }
 
     /// The URL with these credentials. None if there are none that work with it.
-    pub(super) fn for_fetching(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
+    pub(super) fn fetch_url(&self, url: &CloneUrl) -> Result<Option<CloneUrl>, String> {
         if !self.key.is_empty() || self.token.is_empty() || !url.is_http() {
             return self.with_key(url);
         }
@@ -58,41 +58,44 @@ impl Credentials {
     /// Prepares the credentials for a checkout of `url`, whose files belong to `owner`.
     pub(super) async fn prepare(
         self,
-        ctx: &NativeContext,
+        ctx: &StepContext,
         url: &CloneUrl,
         owner: Option<(u32, u32)>,
-    ) -> Result<Pushing, String> {
+    ) -> Result<PushConfig, String> {
         if let Some(url) = self.with_key(url)? {
             let command = self.store(ctx, owner).await.map_err(|e| format!("cannot store ssh-key: {e}"))?;
-            return Ok(Pushing { origin: url.redacted(), config: config("core", "sshCommand", &command) });
+            return Ok(PushConfig {
+                origin: url.redacted(),
+                config: git_config("core", "sshCommand", &command),
+            });
         }
         let origin = url.redacted();
         if self.token.is_empty() {
-            return Ok(Pushing { origin, config: String::new() });
+            return Ok(PushConfig { origin, config: String::new() });
         }
         let Some(login) = url.clone().with_token(&self.token).ok().and_then(|url| url.written_token()) else {
             let why = "later steps cannot push with the token: the repository has no URL with http or https";
-            ctx.lines.say(why).await;
-            return Ok(Pushing { origin, config: String::new() });
+            ctx.output.write_line(why).await;
+            return Ok(PushConfig { origin, config: String::new() });
         };
         let login = STANDARD.encode(login);
-        ctx.lines.say(&format!("::add-mask::{login}")).await;
-        let section = format!("http \"{}/\"", server(&origin));
-        let config = config(&section, "extraheader", &format!("Authorization: Basic {login}"));
-        Ok(Pushing { origin, config })
+        ctx.output.write_line(&format!("::add-mask::{login}")).await;
+        let section = format!("http \"{}/\"", server_url(&origin));
+        let config = git_config(&section, "extraheader", &format!("Authorization: Basic {login}"));
+        Ok(PushConfig { origin, config })
     }
 
     /// Writes the key where only the steps can read it, and returns the command for SSH.
-    async fn store(&self, ctx: &NativeContext, owner: Option<(u32, u32)>) -> io::Result<String> {
-        let [_, temp] = ctx.directories.given();
-        let seen = ctx.parts.seen(&temp.from, &temp.to);
+    async fn store(&self, ctx: &StepContext, owner: Option<(u32, u32)>) -> io::Result<String> {
+        let [_, temp] = ctx.directories.shared_mounts();
+        let seen = ctx.node.path_in_job(&temp.from, &temp.to);
         let (key, known) = (format!("ssh-key-{}", ctx.order), format!("known-hosts-{}", ctx.order));
         // ssh refuses a key file whose last line has no line end.
         let text = |text: &str| format!("{}\n", text.trim().replace("\r\n", "\n"));
         let files = [(key.clone(), text(&self.key)), (known.clone(), text(&self.known_hosts))];
         blocking(move || {
             let directory = safe_fs::open_root(&temp.from)?;
-            files.iter().try_for_each(|(name, text)| write(&directory, name, text, owner))
+            files.iter().try_for_each(|(name, text)| write_private_file(&directory, name, text, owner))
         })
         .await?;
         let checking = if self.known_hosts.is_empty() { "accept-new" } else { "yes" };
@@ -104,7 +107,12 @@ impl Credentials {
 }
 
 /// Creates a file in a directory that the job can write to.
-fn write(directory: &OwnedFd, name: &str, text: &str, owner: Option<(u32, u32)>) -> io::Result<()> {
+fn write_private_file(
+    directory: &OwnedFd,
+    name: &str,
+    text: &str,
+    owner: Option<(u32, u32)>,
+) -> io::Result<()> {
     // An interrupted try of this step may have left it.
     if let Err(error) = unlinkat(directory, name, AtFlags::empty())
         && error != Errno::NOENT
@@ -120,19 +128,19 @@ fn write(directory: &OwnedFd, name: &str, text: &str, owner: Option<(u32, u32)>)
 }
 
 /// A setting in the format of git's configuration file.
-fn config(section: &str, name: &str, value: &str) -> String {
+fn git_config(section: &str, name: &str, value: &str) -> String {
     let value = value.replace('\\', "\\\\").replace('"', "\\\"");
     format!("[{section}]\n\t{name} = \"{value}\"\n")
 }
 
 /// The URL up to its path.
-fn server(url: &str) -> &str {
+fn server_url(url: &str) -> &str {
     let host = url.find("://").map_or(0, |at| at + 3);
     url[host..].find('/').map_or(url, |end| &url[..host + end])
 }
 
 /// The same repository over SSH, if the URL is one for HTTP. The port of the web server is not that of SSH.
-fn over_ssh(url: &str, user: &str) -> String {
+fn to_ssh_url(url: &str, user: &str) -> String {
     let Some((_, rest)) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http")) else {
         return url.to_owned();
     };
@@ -148,8 +156,8 @@ mod tests {
 
     #[test]
     fn urls_lead_to_the_same_repository() {
-        assert_eq!(server("https://h.example:8443/o/r.git"), "https://h.example:8443");
-        assert_eq!(over_ssh("https://h.example:8443/o/r.git", ""), "git@h.example:o/r.git");
-        assert_eq!(over_ssh("ssh://me@h.example/o/r", "x"), "ssh://me@h.example/o/r");
+        assert_eq!(server_url("https://h.example:8443/o/r.git"), "https://h.example:8443");
+        assert_eq!(to_ssh_url("https://h.example:8443/o/r.git", ""), "git@h.example:o/r.git");
+        assert_eq!(to_ssh_url("ssh://me@h.example/o/r", "x"), "ssh://me@h.example/o/r");
     }
 }

@@ -7,8 +7,8 @@ use domain::{ClusterState, Event, EventKind, TrustLevel};
 use git::{Mirrors, Source};
 use workflow::contexts;
 
-/// The input with which a step takes the risk.
-pub(super) const INPUT: &str = "allow-unsafe-pr-checkout";
+/// The input that turns this check off.
+pub(super) const ALLOW_UNSAFE_INPUT: &str = "allow-unsafe-pr-checkout";
 
 /// The pull request that an event is about, as its payload has it.
 struct PullRequest {
@@ -21,7 +21,7 @@ struct PullRequest {
 }
 
 impl PullRequest {
-    fn of(event: &Event) -> Option<Self> {
+    fn from_event(event: &Event) -> Option<Self> {
         let payload = contexts::payload(event);
         let text = |path: &[&str]| contexts::of(&payload, &[&["pull_request"], path].concat());
         let head_repository = text(&["head", "repo", "full_name"]);
@@ -36,7 +36,7 @@ impl PullRequest {
     }
 
     /// Whether a step that asked for `git_ref` and got `commit` has named this pull request.
-    fn is_named(&self, git_ref: &str, commit: &str) -> bool {
+    fn matches_checkout(&self, git_ref: &str, commit: &str) -> bool {
         match git_ref.strip_prefix("refs/pull/").or_else(|| git_ref.strip_prefix("refs/merge-requests/")) {
             Some(rest) => rest.split('/').next() == Some(&self.number),
             None => {
@@ -47,10 +47,10 @@ impl PullRequest {
     }
 }
 
-fn refusal(event: &Event, what: &str) -> String {
+fn refusal_message(event: &Event, what: &str) -> String {
     format!(
         "refusing to check out {what} in a run for {}: code from a fork would get this run's rights; \
-         set `{INPUT}: true` only if no later step runs that code",
+         set `{ALLOW_UNSAFE_INPUT}: true` only if no later step runs that code",
         event.kind.as_str()
     )
 }
@@ -65,11 +65,12 @@ pub(super) fn check_repository(
     let followed = event.cause.and_then(|run| state.runs.get(&run)).map(|run| &*run.event);
     let is_guarded = event.trust() == TrustLevel::OutsideEvent || followed.is_some();
     let names_fork = |request: PullRequest| {
-        let is_named = request.is_named(git_ref, "") || request.is_named("", &git_ref.to_ascii_lowercase());
+        let is_named = request.matches_checkout(git_ref, "")
+            || request.matches_checkout("", &git_ref.to_ascii_lowercase());
         !request.is_own && (is_named || request.head_repository.eq_ignore_ascii_case(repository))
     };
-    match is_guarded && PullRequest::of(followed.unwrap_or(event)).is_some_and(names_fork) {
-        true => Err(refusal(event, repository)),
+    match is_guarded && PullRequest::from_event(followed.unwrap_or(event)).is_some_and(names_fork) {
+        true => Err(refusal_message(event, repository)),
         false => Ok(()),
     }
 }
@@ -89,23 +90,24 @@ pub(super) async fn check_commit(
     {
         return Ok(());
     }
-    let named = PullRequest::of(event).filter(|request| request.is_named(&wanted.git_ref, commit));
+    let named =
+        PullRequest::from_event(event).filter(|request| request.matches_checkout(&wanted.git_ref, commit));
     let is_own = match named.filter(|_| level == TrustLevel::OutsideEvent) {
         Some(request) => request.is_own,
-        None => is_of_repository(mirrors, wanted, commit).await.map_err(|error| error.to_string())?,
+        None => belongs_to_repository(mirrors, wanted, commit).await.map_err(|error| error.to_string())?,
     };
     let is_followed = event.kind == EventKind::WorkflowRun && commit == event.before;
     if is_own || is_followed && is_allowed {
         Ok(())
     } else if level == TrustLevel::OutsideEvent || is_followed {
-        Err(refusal(event, commit))
+        Err(refusal_message(event, commit))
     } else {
         Err(format!("ref: {commit} is on no branch and no tag, and this run is for a fork"))
     }
 }
 
 /// Whether a branch or tag has the commit, or the head that the forge has merged into it.
-async fn is_of_repository(mirrors: &Mirrors, wanted: &Source, commit: &str) -> Result<bool, git::Error> {
+async fn belongs_to_repository(mirrors: &Mirrors, wanted: &Source, commit: &str) -> Result<bool, git::Error> {
     let is_branch_or_tag = ["refs/heads/", "refs/tags/"].iter().any(|kind| wanted.git_ref.starts_with(kind));
     match wanted.git_ref.strip_suffix("/merge").filter(|name| name.starts_with("refs/") && !is_branch_or_tag)
     {

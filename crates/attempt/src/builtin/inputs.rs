@@ -2,18 +2,18 @@
 
 use domain::Native;
 
-use super::context::{Inputs, NativeContext};
+use super::context::{RawInputs, StepContext};
 
 /// Known inputs by lower-case name.
-pub(super) struct Known(pub(super) Vec<(String, String)>);
+pub(super) struct ActionInputs(pub(super) Vec<(String, String)>);
 
-impl Known {
+impl ActionInputs {
     /// The value without surrounding white space. Empty if it was not given.
     pub(super) fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.trim())
     }
 
-    /// For actions that take all other values for false.
+    /// Lenient: any value other than `true` is false.
     pub(super) fn is_true(&self, name: &str) -> bool {
         self.get(name).eq_ignore_ascii_case("true")
     }
@@ -25,28 +25,30 @@ impl Known {
 }
 
 /// Returns the inputs that an action uses. Names those without effect in the log, and warns of all others.
-pub(super) async fn known(ctx: &NativeContext, what: Native, with: &Inputs) -> Known {
+pub(super) async fn check_inputs(ctx: &StepContext, what: Native, with: &RawInputs) -> ActionInputs {
     let (action, (known, ignored)) = (what.as_str(), workflow::input_names(what));
     let [known, ignored] = [known, ignored].map(|names| Vec::from_iter(names.split(' ')));
-    let (mut found, mut told) = (Vec::new(), Vec::new());
+    let (mut found, mut ignored_names) = (Vec::new(), Vec::new());
     for (name, value) in with {
-        let small = name.to_ascii_lowercase();
-        if known.contains(&small.as_str()) {
-            found.push((small, value.clone()));
-        } else if !ignored.contains(&small.as_str()) {
-            ctx.lines.warn(&format!("{name}: {action} has no such input; it has {}", known.join(", "))).await;
+        let lowercase = name.to_ascii_lowercase();
+        if known.contains(&lowercase.as_str()) {
+            found.push((lowercase, value.clone()));
+        } else if !ignored.contains(&lowercase.as_str()) {
+            ctx.output
+                .warn(&format!("{name}: {action} has no such input; it has {}", known.join(", ")))
+                .await;
         } else if !value.trim().is_empty() {
-            told.push(name.as_str());
+            ignored_names.push(name.as_str());
         }
     }
-    if !told.is_empty() {
-        ctx.lines.say(&format!("ignored inputs: {}", told.join(", "))).await;
+    if !ignored_names.is_empty() {
+        ctx.output.write_line(&format!("ignored inputs: {}", ignored_names.join(", "))).await;
     }
-    Known(found)
+    ActionInputs(found)
 }
 
 /// Parses `true` or `false`. An empty value is false.
-pub(super) fn flag(name: &str, value: &str) -> Result<bool, String> {
+pub(super) fn parse_bool(name: &str, value: &str) -> Result<bool, String> {
     match value.to_ascii_lowercase().as_str() {
         "true" => Ok(true),
         "" | "false" => Ok(false),
@@ -60,8 +62,8 @@ mod tests {
 
     #[test]
     fn flag_is_true_false_or_empty() -> Result<(), String> {
-        assert_eq!((flag("a", "TRUE")?, flag("a", "")?), (true, false));
-        assert!(flag("a", "yes").is_err());
+        assert_eq!((parse_bool("a", "TRUE")?, parse_bool("a", "")?), (true, false));
+        assert!(parse_bool("a", "yes").is_err());
         Ok(())
     }
 }

@@ -14,23 +14,27 @@ mod upload;
 
 use domain::Native;
 
-use crate::steps::results::NativeDone;
-use context::{Inputs, NativeContext};
+use crate::steps::results::BuiltinOutput;
+use context::{RawInputs, StepContext};
 
 /// Runs an action. The error is a message for the person who pushed.
 pub(crate) async fn run(
-    ctx: &NativeContext,
+    ctx: &StepContext,
     what: Native,
     version: u16,
-    with: &Inputs,
-) -> Result<NativeDone, String> {
-    let respell = |(name, value): (&String, &String)| {
+    with: &RawInputs,
+) -> Result<BuiltinOutput, String> {
+    let translate = |(name, value): (&String, &String)| {
         (
             name.clone(),
-            if name.eq_ignore_ascii_case("path") { ctx.workspace.respelled(value) } else { value.clone() },
+            if name.eq_ignore_ascii_case("path") {
+                ctx.workspace.translate_paths(value)
+            } else {
+                value.clone()
+            },
         )
     };
-    let with = &with.iter().map(respell).collect();
+    let with = &with.iter().map(translate).collect();
     match what {
         Native::Checkout => checkout::run(ctx, with).await,
         Native::Cache => cache::run(ctx, with).await,
@@ -43,13 +47,13 @@ pub(crate) async fn run(
 
 /// Runs an action's work at the end of the job. `state` comes from the result of the action's main step.
 pub(crate) async fn post(
-    ctx: &NativeContext,
+    ctx: &StepContext,
     what: Native,
-    with: &Inputs,
+    with: &RawInputs,
     state: &str,
-) -> Result<NativeDone, String> {
+) -> Result<BuiltinOutput, String> {
     match what {
         Native::Cache => cache::post(ctx, with, state).await,
-        _ => Ok(NativeDone::default()),
+        _ => Ok(BuiltinOutput::default()),
     }
 }

@@ -20,65 +20,70 @@ use tokio_util::sync::CancellationToken;
 use super::symlinks;
 
 /// Limits of one computation. The time limit is GitHub's.
-const BOUNDS: Bounds = Bounds { files: 100_000, bytes: 64 << 30, time: Duration::from_secs(120) };
+const LIMITS: HashLimits = HashLimits { files: 100_000, bytes: 64 << 30, time: Duration::from_secs(120) };
 /// As the first pattern, this asks to follow links to directories.
-const FOLLOW: &str = "--follow-symbolic-links";
+const FOLLOW_LINKS_OPTION: &str = "--follow-symbolic-links";
 /// Maximum number of directory links on the way to one file.
 const MAX_DEPTH: usize = 20;
 /// Size of one read, in bytes.
-const CHUNK: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 
 #[derive(Debug, Clone, Copy)]
-struct Bounds {
+struct HashLimits {
     files: usize,
     bytes: u64,
     time: Duration,
 }
 
-/// Hashes files of a workspace, which the job sees at `seen`. Blocking.
+/// Hashes files of a workspace, which the job sees at `path_in_job`. Blocking.
 pub(crate) fn hash_files(
     workspace: &Path,
-    seen: &Path,
+    path_in_job: &Path,
     patterns: &[String],
     stop: &CancellationToken,
 ) -> Result<String, String> {
-    of(workspace, seen, patterns, BOUNDS, stop)
+    hash_within_limits(workspace, path_in_job, patterns, LIMITS, stop)
 }
 
 /// Reads a regular file of at most `limit` bytes in a workspace, through links that stay in it. Blocking.
-pub(crate) fn read_linked(workspace: &Path, seen: &Path, path: &Path, limit: u64) -> Option<Vec<u8>> {
+pub(crate) fn read_workspace_file(
+    workspace: &Path,
+    path_in_job: &Path,
+    path: &Path,
+    limit: u64,
+) -> Option<Vec<u8>> {
     let (root, mut bytes) = (safe_fs::open_root(workspace).ok()?, Vec::new());
-    let file = open(root.as_fd(), &symlinks::real(root.as_fd(), path, seen)?).ok()?;
+    let file = open_regular_file(root.as_fd(), &symlinks::resolve(root.as_fd(), path, path_in_job)?).ok()?;
     (file.take(limit + 1).read_to_end(&mut bytes).ok()? as u64 <= limit).then_some(bytes)
 }
 
 struct Pattern {
     glob: GlobMatcher,
     /// Whether matching files are excluded.
-    leaves_out: bool,
+    is_exclusion: bool,
 }
 
 /// The hash in hexadecimal, or an empty string if nothing matches. Blocking.
 ///
 /// # Errors
 /// A message for people.
-fn of(
+fn hash_within_limits(
     workspace: &Path,
-    seen: &Path,
+    path_in_job: &Path,
     patterns: &[String],
-    bounds: Bounds,
+    limits: HashLimits,
     stop: &CancellationToken,
 ) -> Result<String, String> {
     let (follows, patterns) = match patterns.split_first() {
-        Some((first, rest)) if first.eq_ignore_ascii_case(FOLLOW) => (true, rest),
+        Some((first, rest)) if first.eq_ignore_ascii_case(FOLLOW_LINKS_OPTION) => (true, rest),
         _ => (false, patterns),
     };
-    let patterns = read(patterns, seen)?;
+    let patterns = parse_patterns(patterns, path_in_job)?;
     let since = Instant::now();
-    let may_go_on = || match () {
+    let check_limits = || match () {
         () if stop.is_cancelled() => Err("cancelled".to_owned()),
-        () if since.elapsed() >= bounds.time => {
-            Err(format!("timed out after {} seconds", bounds.time.as_secs()))
+        () if since.elapsed() >= limits.time => {
+            Err(format!("timed out after {} seconds", limits.time.as_secs()))
         }
         () => Ok(()),
     };
@@ -90,13 +95,13 @@ fn of(
         patterns
             .iter()
             .rfind(|pattern| pattern.glob.is_match(path))
-            .is_some_and(|pattern| !pattern.leaves_out)
+            .is_some_and(|pattern| !pattern.is_exclusion)
     };
     // `files` has each file's name and real path. `left` has directories still to search, with the links that
     // led there.
-    let (mut files, mut left) = (Vec::new(), vec![(PathBuf::new(), PathBuf::new(), Way::new())]);
-    while let Some((name, from, way)) = left.pop() {
-        let opened = match way.is_empty() {
+    let (mut files, mut left) = (Vec::new(), vec![(PathBuf::new(), PathBuf::new(), LinkChain::new())]);
+    while let Some((name, from, chain)) = left.pop() {
+        let opened = match chain.is_empty() {
             true => None,
             false => Some(
                 safe_fs::open_beneath(root.as_fd(), &from, OFlags::DIRECTORY)
@@ -104,19 +109,19 @@ fn of(
             ),
         };
         safe_fs::walk(opened.as_ref().map_or(root.as_fd(), AsFd::as_fd), |entry| {
-            let (path, place) = (name.join(entry.path), from.join(entry.path));
+            let (path, real_path) = (name.join(entry.path), from.join(entry.path));
             match entry.kind {
                 FileType::Directory => return Ok(true),
-                FileType::RegularFile if is_wanted(&path) => files.push((path, place)),
+                FileType::RegularFile if is_wanted(&path) => files.push((path, real_path)),
                 FileType::Symlink if follows || is_wanted(&path) => {
-                    if let Some(real) = symlinks::real(root.as_fd(), &place, seen) {
-                        match kind_at(root.as_fd(), &real) {
+                    if let Some(real) = symlinks::resolve(root.as_fd(), &real_path, path_in_job) {
+                        match file_type_at(root.as_fd(), &real) {
                             Some(FileType::RegularFile) if is_wanted(&path) => files.push((path, real)),
-                            Some(FileType::Directory) if follows && way.len() < MAX_DEPTH => {
-                                let to = place.parent().unwrap_or(Path::new("")).to_owned();
-                                let way = [&way[..], &[(from.clone(), to)]].concat();
-                                if !is_on(&way, &real) {
-                                    left.push((path, real, way));
+                            Some(FileType::Directory) if follows && chain.len() < MAX_DEPTH => {
+                                let to = real_path.parent().unwrap_or(Path::new("")).to_owned();
+                                let chain = [&chain[..], &[(from.clone(), to)]].concat();
+                                if !was_visited(&chain, &real) {
+                                    left.push((path, real, chain));
                                 }
                             }
                             _ => {}
@@ -125,29 +130,29 @@ fn of(
                 }
                 _ => {}
             }
-            if files.len() > bounds.files || left.len() > bounds.files {
-                return Err(Why(format!("more than {} files match", bounds.files)));
+            if files.len() > limits.files || left.len() > limits.files {
+                return Err(WalkError(format!("more than {} files match", limits.files)));
             }
-            may_go_on().map(|()| false).map_err(Why)
+            check_limits().map(|()| false).map_err(WalkError)
         })
-        .map_err(|Why(why)| why)?;
+        .map_err(|WalkError(why)| why)?;
     }
     if files.is_empty() {
         return Ok(String::new());
     }
     files.sort();
-    let (mut whole, mut left, mut chunk) = (Sha256::new(), bounds.bytes, vec![0; CHUNK]);
-    for (path, place) in files {
-        let mut file = open(root.as_fd(), &place).map_err(|e| failed("open", &path, &e))?;
+    let (mut whole, mut left, mut chunk) = (Sha256::new(), limits.bytes, vec![0; CHUNK_BYTES]);
+    for (path, real_path) in files {
+        let mut file = open_regular_file(root.as_fd(), &real_path).map_err(|e| failed("open", &path, &e))?;
         let mut one = Sha256::new();
         loop {
-            may_go_on()?;
+            check_limits()?;
             let count = match file.read(&mut chunk) {
                 Ok(0) => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 read => read.map_err(|e| failed("read", &path, &e))?,
             };
-            let more = format!("the matching files have more than {} bytes", bounds.bytes);
+            let more = format!("the matching files have more than {} bytes", limits.bytes);
             left = left.checked_sub(count as u64).ok_or(more)?;
             one.update(&chunk[..count]);
         }
@@ -157,22 +162,22 @@ fn of(
 }
 
 /// The directory links that led to a place, each with its source and target.
-type Way = Vec<(PathBuf, PathBuf)>;
+type LinkChain = Vec<(PathBuf, PathBuf)>;
 
 /// Whether a directory was already passed on the way. Following it would never end.
-fn is_on(way: &Way, directory: &Path) -> bool {
-    way.iter().any(|(from, to)| directory.starts_with(from) && to.starts_with(directory))
+fn was_visited(chain: &LinkChain, directory: &Path) -> bool {
+    chain.iter().any(|(from, to)| directory.starts_with(from) && to.starts_with(directory))
 }
 
-struct Why(String);
+struct WalkError(String);
 
-impl From<safe_fs::Error> for Why {
+impl From<safe_fs::Error> for WalkError {
     fn from(error: safe_fs::Error) -> Self {
         Self(error.to_string())
     }
 }
 
-fn kind_at(root: BorrowedFd<'_>, path: &Path) -> Option<FileType> {
+fn file_type_at(root: BorrowedFd<'_>, path: &Path) -> Option<FileType> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let found = safe_fs::open_beneath(root, path, OFlags::PATH).ok()?;
     Some(FileType::from_raw_mode(rustix::fs::fstat(found).ok()?.st_mode))
@@ -180,7 +185,7 @@ fn kind_at(root: BorrowedFd<'_>, path: &Path) -> Option<FileType> {
 
 /// Opens a regular file. Something else may have taken its place since it was listed, and opening it must not
 /// block.
-fn open(root: BorrowedFd<'_>, path: &Path) -> io::Result<File> {
+fn open_regular_file(root: BorrowedFd<'_>, path: &Path) -> io::Result<File> {
     let file = File::from(safe_fs::open_beneath(root, path, OFlags::RDONLY | OFlags::NONBLOCK)?);
     match file.metadata()?.is_file() {
         true => Ok(file),
@@ -189,16 +194,16 @@ fn open(root: BorrowedFd<'_>, path: &Path) -> io::Result<File> {
 }
 
 /// Parses patterns, one per line. `!` excludes, `#` starts a comment. An absolute pattern matches only below
-/// `seen`.
-fn read(patterns: &[String], seen: &Path) -> Result<Vec<Pattern>, String> {
+/// `path_in_job`.
+fn parse_patterns(patterns: &[String], path_in_job: &Path) -> Result<Vec<Pattern>, String> {
     let (mut all, mut budget) = (Vec::new(), PatternBudget::default());
     for line in patterns.iter().flat_map(|text| text.lines()).map(str::trim) {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         budget.take(line).map_err(|why| format!("the pattern {line:.200}: {why}"))?;
-        let (leaves_out, glob) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
-        let glob = match Path::new(glob).strip_prefix(seen).ok().and_then(Path::to_str) {
+        let (is_exclusion, glob) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
+        let glob = match Path::new(glob).strip_prefix(path_in_job).ok().and_then(Path::to_str) {
             Some("") => "**",
             Some(below) => below,
             None => glob,
@@ -208,7 +213,7 @@ fn read(patterns: &[String], seen: &Path) -> Result<Vec<Pattern>, String> {
         for glob in [glob.to_owned(), format!("{glob}/**")] {
             let built = GlobBuilder::new(&glob).literal_separator(true).build();
             let glob = built.map_err(|e| format!("the pattern {line:?}: {e}"))?.compile_matcher();
-            all.push(Pattern { glob, leaves_out });
+            all.push(Pattern { glob, is_exclusion });
         }
     }
     Ok(all)
@@ -221,7 +226,7 @@ mod tests {
 
     fn hash(dir: &Path, patterns: &[&str]) -> String {
         let patterns: Vec<_> = patterns.iter().map(|p| (*p).to_owned()).collect();
-        of(dir, Path::new("/workspace"), &patterns, BOUNDS, &CancellationToken::new())
+        hash_within_limits(dir, Path::new("/workspace"), &patterns, LIMITS, &CancellationToken::new())
             .unwrap_or_else(|why| why)
     }
 
@@ -231,19 +236,19 @@ mod tests {
         // A sparse file without any data.
         fs::File::create(dir.path().join("x.lock"))?.set_len(15 << 40)?;
         fs::write(dir.path().join("y.lock"), "y")?;
-        let of = |bounds, stop: &CancellationToken| {
-            of(dir.path(), Path::new("/workspace"), &["*.lock".to_owned()], bounds, stop)
+        let of = |limits, stop: &CancellationToken| {
+            hash_within_limits(dir.path(), Path::new("/workspace"), &["*.lock".to_owned()], limits, stop)
                 .err()
                 .unwrap_or_default()
         };
         let on = CancellationToken::new();
-        let bytes = of(Bounds { bytes: 1 << 20, ..BOUNDS }, &on);
+        let bytes = of(HashLimits { bytes: 1 << 20, ..LIMITS }, &on);
         assert_eq!(bytes, "the matching files have more than 1048576 bytes");
-        assert_eq!(of(Bounds { files: 1, ..BOUNDS }, &on), "more than 1 files match");
-        assert_eq!(of(Bounds { time: Duration::ZERO, ..BOUNDS }, &on), "timed out after 0 seconds");
+        assert_eq!(of(HashLimits { files: 1, ..LIMITS }, &on), "more than 1 files match");
+        assert_eq!(of(HashLimits { time: Duration::ZERO, ..LIMITS }, &on), "timed out after 0 seconds");
         assert!(hash(dir.path(), &[&"{".repeat(4000)]).ends_with("more than 32 pairs of braces"));
         on.cancel();
-        assert_eq!(of(BOUNDS, &on), "cancelled");
+        assert_eq!(of(LIMITS, &on), "cancelled");
         Ok(())
     }
 
@@ -254,7 +259,7 @@ mod tests {
         rustix::fs::mknodat(rustix::fs::CWD, &fifo, FileType::Fifo, rustix::fs::Mode::from(0o600), 0)?;
         let root = safe_fs::open_root(dir.path())?;
         assert!(
-            open(root.as_fd(), Path::new("fifo"))
+            open_regular_file(root.as_fd(), Path::new("fifo"))
                 .is_err_and(|e| e.to_string().contains("no longer a regular file"))
         );
         Ok(())
@@ -286,7 +291,7 @@ mod tests {
             "",
             "a link to a directory is not followed unless asked for"
         );
-        assert_eq!(hash(dir.path(), &[FOLLOW, "again/*.txt"]), one);
+        assert_eq!(hash(dir.path(), &[FOLLOW_LINKS_OPTION, "again/*.txt"]), one);
         assert!(hash(dir.path(), &["[z"]).contains("[z"));
         Ok(())
     }

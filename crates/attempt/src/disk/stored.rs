@@ -31,9 +31,13 @@ pub(crate) fn write<T: Serialize>(attempt: &Path, file: &str, value: &T) -> io::
 }
 
 /// The stored value. If there is none, stores and returns `now`.
-pub(crate) fn or<T: Serialize + DeserializeOwned>(attempt: &Path, file: &str, now: T) -> io::Result<T> {
-    if let Some(kept) = read(attempt, file)? {
-        return Ok(kept);
+pub(crate) fn read_or_write<T: Serialize + DeserializeOwned>(
+    attempt: &Path,
+    file: &str,
+    now: T,
+) -> io::Result<T> {
+    if let Some(stored) = read(attempt, file)? {
+        return Ok(stored);
     }
     write(attempt, file, &now)?;
     Ok(now)
@@ -47,10 +51,10 @@ mod tests {
     fn an_attempt_goes_on_with_the_variables_that_it_began_with() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
         let of = |value: &str| vec![("DEPLOY".to_owned(), value.to_owned())];
-        assert_eq!(or(dir.path(), VARIABLES, of("yes"))?, of("yes"));
-        assert_eq!(or(dir.path(), VARIABLES, of("no"))?, of("yes"));
+        assert_eq!(read_or_write(dir.path(), VARIABLES, of("yes"))?, of("yes"));
+        assert_eq!(read_or_write(dir.path(), VARIABLES, of("no"))?, of("yes"));
         fs::write(dir.path().join(VARIABLES), "{")?;
-        assert!(or(dir.path(), VARIABLES, of("no")).is_err());
+        assert!(read_or_write(dir.path(), VARIABLES, of("no")).is_err());
         Ok(())
     }
 }

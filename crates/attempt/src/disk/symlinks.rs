@@ -15,17 +15,17 @@ use rustix::io::Errno;
 const MAX_LINKS: usize = 40;
 
 /// The path below `root` that `path` leads to, without links. None if it leaves the workspace, which the job
-/// sees at `seen`, or if nothing is there.
-pub(super) fn real(root: BorrowedFd<'_>, path: &Path, seen: &Path) -> Option<PathBuf> {
-    let (mut left, mut at, mut links) = (parts(path)?, PathBuf::new(), 0);
-    while let Some(part) = left.pop_front() {
+/// sees at `path_in_job`, or if nothing is there.
+pub(super) fn resolve(root: BorrowedFd<'_>, path: &Path, path_in_job: &Path) -> Option<PathBuf> {
+    let (mut remaining, mut at, mut links) = (components(path)?, PathBuf::new(), 0);
+    while let Some(part) = remaining.pop_front() {
         if part == ".." {
             if !at.pop() {
                 return None;
             }
             continue;
         }
-        let Some(target) = target(root, &at, &part).ok()? else {
+        let Some(target) = read_link(root, &at, &part).ok()? else {
             at.push(part);
             continue;
         };
@@ -36,19 +36,19 @@ pub(super) fn real(root: BorrowedFd<'_>, path: &Path, seen: &Path) -> Option<Pat
         let target = match target.is_absolute() {
             true => {
                 at.clear();
-                target.strip_prefix(seen).ok()?.to_owned()
+                target.strip_prefix(path_in_job).ok()?.to_owned()
             }
             false => target,
         };
-        let mut new = parts(&target)?;
-        new.append(&mut left);
-        left = new;
+        let mut new = components(&target)?;
+        new.append(&mut remaining);
+        remaining = new;
     }
     Some(at)
 }
 
 /// The components of a relative path, including `..`.
-fn parts(path: &Path) -> Option<VecDeque<OsString>> {
+fn components(path: &Path) -> Option<VecDeque<OsString>> {
     let mut parts = VecDeque::new();
     for part in path.components() {
         match part {
@@ -62,7 +62,7 @@ fn parts(path: &Path) -> Option<VecDeque<OsString>> {
 }
 
 /// The target of a link. None if the file is not a link.
-fn target(root: BorrowedFd<'_>, directory: &Path, name: &OsStr) -> io::Result<Option<PathBuf>> {
+fn read_link(root: BorrowedFd<'_>, directory: &Path, name: &OsStr) -> io::Result<Option<PathBuf>> {
     let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
     let directory = safe_fs::open_beneath(root, directory, OFlags::DIRECTORY | OFlags::PATH)?;
     match readlinkat(directory.as_fd(), name, Vec::new()) {
@@ -96,7 +96,7 @@ mod tests {
             symlink(target, at(link))?;
         }
         let root = safe_fs::open_root(dir.path())?;
-        let real = |path: &str| real(root.as_fd(), Path::new(path), Path::new("/workspace"));
+        let real = |path: &str| resolve(root.as_fd(), Path::new(path), Path::new("/workspace"));
         for path in ["a/b/file", "short/file", "absolute", "a/up"] {
             assert_eq!(real(path), Some(PathBuf::from("a/b/file")), "{path}");
         }

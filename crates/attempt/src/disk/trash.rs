@@ -16,12 +16,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::metrics::{TRASH_DELETED, TRASH_WAITING};
 
-/// It is among the attempts' directories, because they may have a disk of their own.
+/// The trash is next to the attempts' directories, so that moving them stays on one file system.
 const DIRECTORY: &str = "trash";
 /// How many directories are deleted at the same time. Several slots fill the trash faster than one thread empties it.
-const AT_ONCE: usize = 4;
+const MAX_PARALLEL_DELETIONS: usize = 4;
 /// The pause before a failed deletion is repeated.
-const RETRY: Duration = Duration::from_secs(600);
+const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(crate) struct Trash {
@@ -74,14 +74,14 @@ impl Trash {
         let _stop_on_drop = stop.clone().drop_guard();
         let mut deletions = JoinSet::new();
         let (mut running, mut failed) = (BTreeSet::new(), BTreeSet::new());
-        let mut retry = tokio::time::interval(RETRY);
+        let mut retry = tokio::time::interval(RETRY_DELAY);
         retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         retry.reset();
         while !stop.is_cancelled() {
             let mut waiting = self.list().await;
             gauge!(TRASH_WAITING).set(waiting.len() as f64);
             waiting.retain(|tree| !running.contains(tree) && !failed.contains(tree));
-            for tree in waiting.into_iter().take(AT_ONCE.saturating_sub(deletions.len())) {
+            for tree in waiting.into_iter().take(MAX_PARALLEL_DELETIONS.saturating_sub(deletions.len())) {
                 running.insert(tree.clone());
                 let stop = stop.clone();
                 deletions.spawn_blocking(move || {

@@ -7,8 +7,8 @@ use containers::{Error, Extras, Part, options, shares};
 use domain::{Container, RepoId, Resources, Service, VolumeScope};
 use workflow::expression::Value;
 
-use super::folders::Folder;
-use super::size::Size;
+use super::folders::WorkspaceVolume;
+use super::size::JobSize;
 use super::workspace::Workspace;
 
 /// The containers of a job as its workflow describes them, with the resources of each. Pure.
@@ -17,13 +17,13 @@ pub(crate) struct JobContainers {
     /// Extras of the job's own container.
     pub(crate) extras: Extras,
     /// Where the job's own container also sees the workspace.
-    pub(crate) folders: Vec<Folder>,
+    pub(crate) folders: Vec<WorkspaceVolume>,
     /// Resources of the job's own container, without the services' share.
     pub(crate) resources: Resources,
     /// Credentials for the image of the job's own container.
     pub(crate) credentials: Option<(String, String)>,
     /// A Docker engine for the job alone.
-    pub(crate) engine: Option<OwnEngine>,
+    pub(crate) engine: Option<JobEngine>,
     /// Named volumes that the job gets only for itself.
     pub(crate) temporary_volumes: BTreeSet<String>,
     pub(crate) services: Vec<ServiceContainer>,
@@ -33,14 +33,14 @@ pub(crate) struct JobContainers {
 }
 
 /// Where steps expect the socket of an engine.
-pub(crate) const SOCKET: &str = "/var/run/docker.sock";
+pub(crate) const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceContainer {
     pub(crate) name: String,
     pub(crate) container: Container,
     pub(crate) extras: Extras,
-    pub(crate) folders: Vec<Folder>,
+    pub(crate) folders: Vec<WorkspaceVolume>,
     pub(crate) resources: Resources,
     /// Each port with the port at which it is reachable on the job's `localhost`.
     pub(crate) ports: Vec<(ServicePort, u16)>,
@@ -49,10 +49,10 @@ pub(crate) struct ServiceContainer {
 impl JobContainers {
     /// Builds the containers of a job from evaluated texts. Skips services without an image. The error is a
     /// message that names the container.
-    pub(crate) fn of(
+    pub(crate) fn new(
         own: &Container,
         services: &[Service],
-        size: Size,
+        size: JobSize,
         workspace: &Workspace,
         volumes: Option<(RepoId, VolumeScope)>,
         has_engine: bool,
@@ -67,12 +67,12 @@ impl JobContainers {
         let mut temporary_volumes = BTreeSet::new();
         let mut read = |container: &Container, is_service| {
             let mut container = container.clone();
-            let folders = Folder::take(&mut container, workspace, is_service)?;
-            let extras = read(&container, volumes, &mut temporary_volumes)?;
+            let folders = WorkspaceVolume::extract_from_volumes(&mut container, workspace, is_service)?;
+            let extras = parse_extras(&container, volumes, &mut temporary_volumes)?;
             Ok((Extras { cpu_weight_millis: weight, ..extras }, folders))
         };
         let (mut extras, folders) = read(own, false).map_err(|e| named("container", e))?;
-        let mut local_ports = LocalPorts::of(&services);
+        let mut local_ports = LocalPorts::new(&services);
         let mut all = Vec::new();
         for Service { name, container } in services {
             let what = format!("services.{name}");
@@ -88,13 +88,13 @@ impl JobContainers {
                 ports,
             });
         }
-        Folder::check(&Vec::from_iter(all.iter().flat_map(|one| &one.folders)))
+        WorkspaceVolume::check_nesting(&Vec::from_iter(all.iter().flat_map(|one| &one.folders)))
             .map_err(|e| named("services", e))?;
         let mut memory: Vec<_> = all.iter().map(|one| one.extras.options.memory).collect();
         memory.extend(has_engine.then_some(None));
         let (resources, mut shares) = shares::shares(job, &memory).map_err(|e| named("services", e))?;
-        let of_engine = if has_engine { shares.pop() } else { None };
-        let engine = of_engine.map(|share| OwnEngine::of(&mut extras, share));
+        let engine_share = if has_engine { shares.pop() } else { None };
+        let engine = engine_share.map(|share| JobEngine::new(&mut extras, share));
         for (one, share) in all.iter_mut().zip(shares) {
             one.resources = share;
         }
@@ -112,7 +112,7 @@ impl JobContainers {
     }
 
     /// The credentials of a service that uses this image, if there are any.
-    pub(crate) fn credentials_of_service(&self, image: &str) -> Option<(String, String)> {
+    pub(crate) fn service_credentials(&self, image: &str) -> Option<(String, String)> {
         let same = self.services.iter().filter(|service| service.container.image == image);
         same.map(|service| &service.container).find_map(credentials)
     }
@@ -137,7 +137,7 @@ impl JobContainers {
         ])
     }
 
-    pub(crate) fn folders_of_services(&self) -> Vec<Folder> {
+    pub(crate) fn service_folders(&self) -> Vec<WorkspaceVolume> {
         self.services.iter().flat_map(|service| service.folders.clone()).collect()
     }
 
@@ -148,37 +148,37 @@ impl JobContainers {
 
 /// Ports in use on `localhost`: those that services ask for, and those assigned so far.
 struct LocalPorts {
-    asked: BTreeSet<u16>,
-    given: BTreeSet<u16>,
+    requested: BTreeSet<u16>,
+    assigned: BTreeSet<u16>,
 }
 
 impl LocalPorts {
-    fn of(services: &[&Service]) -> Self {
+    fn new(services: &[&Service]) -> Self {
         let ports = services.iter().flat_map(|service| &service.container.ports);
-        let asked = ports.filter_map(|text| text.parse().ok()).filter_map(|port: ServicePort| port.host);
-        Self { asked: asked.collect(), given: BTreeSet::new() }
+        let requested = ports.filter_map(|text| text.parse().ok()).filter_map(|port: ServicePort| port.host);
+        Self { requested: requested.collect(), assigned: BTreeSet::new() }
     }
 
     /// Assigns a `localhost` port to each port of a service: the requested one, or else the service's own. If
     /// another service has that port, the next free one.
     fn assign(&mut self, container: &Container) -> Result<Vec<(ServicePort, u16)>, Error> {
-        let place = |text: &String| {
+        let assign_port = |text: &String| {
             let port: ServicePort = text.parse()?;
             if port.udp {
                 return Ok((port, port.own));
             }
-            let free = |at: &u16| !self.asked.contains(at) && !self.given.contains(at);
-            let asked = port.host.filter(|at| !self.given.contains(at));
-            let at = asked.or_else(|| (port.own..=u16::MAX).find(free)).unwrap_or(port.own);
-            self.given.insert(at);
+            let free = |at: &u16| !self.requested.contains(at) && !self.assigned.contains(at);
+            let requested = port.host.filter(|at| !self.assigned.contains(at));
+            let at = requested.or_else(|| (port.own..=u16::MAX).find(free)).unwrap_or(port.own);
+            self.assigned.insert(at);
             Ok((port, at))
         };
-        container.ports.iter().map(place).collect()
+        container.ports.iter().map(assign_port).collect()
     }
 }
 
-/// Adds the names of the volumes that end with the job to `temporary`.
-fn read(
+/// Parses a container's options and volumes. Adds the names of volumes that end with the job to `temporary`.
+fn parse_extras(
     container: &Container,
     owner: Option<(RepoId, VolumeScope)>,
     temporary: &mut BTreeSet<String>,
@@ -207,36 +207,36 @@ pub(crate) fn credentials(container: &Container) -> Option<(String, String)> {
 }
 
 /// Where an engine keeps its images and containers. It cannot keep them in the file system of a container.
-const DATA: &str = "/var/lib/docker";
+const ENGINE_DATA: &str = "/var/lib/docker";
 
 /// The environment variable that tells the job's programs where the engine is.
-pub(crate) fn variable() -> (String, String) {
-    ("DOCKER_HOST".to_owned(), format!("unix://{SOCKET}"))
+pub(crate) fn docker_host_variable() -> (String, String) {
+    ("DOCKER_HOST".to_owned(), format!("unix://{DOCKER_SOCKET}"))
 }
 
 /// The container of the engine.
 #[derive(Debug, Clone)]
-pub(crate) struct OwnEngine {
+pub(crate) struct JobEngine {
     pub(crate) extras: Extras,
     pub(crate) resources: Resources,
 }
 
-impl OwnEngine {
+impl JobEngine {
     /// The job's container shares the engine's network, so the engine gets the names that the job's container would
     /// have there.
-    pub(crate) fn of(job: &mut Extras, resources: Resources) -> Self {
+    pub(crate) fn new(job: &mut Extras, resources: Resources) -> Self {
         let mut extras = Extras { cpu_weight_millis: job.cpu_weight_millis, ..Extras::default() };
         extras.options.hostname = job.options.hostname.take();
         extras.options.aliases = std::mem::take(&mut job.options.aliases);
-        extras.volumes.push(Volume { name: None, path: DATA.to_owned(), read_only: false });
+        extras.volumes.push(Volume { name: None, path: ENGINE_DATA.to_owned(), read_only: false });
         Self { extras, resources }
     }
 }
 
 /// Removes the volume with which workflows mount the Docker socket of GitHub's runner. The socket of the job's own
 /// engine is at the same path.
-pub(crate) fn without_socket(container: &mut Container) {
-    let same = format!("{SOCKET}:{SOCKET}");
+pub(crate) fn remove_socket_volume(container: &mut Container) {
+    let same = format!("{DOCKER_SOCKET}:{DOCKER_SOCKET}");
     container.volumes.retain(|volume| *volume != same);
 }
 
@@ -254,8 +254,8 @@ mod tests {
 
     #[test]
     fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), String> {
-        const SIZE: Size =
-            Size { limits: JOB, reserved_cpu_millis: 1000, is_unsized: false, has_memory_option: false };
+        const SIZE: JobSize =
+            JobSize { limits: JOB, reserved_cpu_millis: 1000, is_unsized: false, has_memory_option: false };
         let workspace = Workspace { path: "/w".to_owned(), mounts: Vec::new() };
         let own = Container {
             volumes: vec!["data:/data".to_owned()],
@@ -263,7 +263,7 @@ mod tests {
             ..Container::default()
         };
         let services = [service("db", "postgres", "--memory 30m"), service("none", "", "--privileged")];
-        let found = JobContainers::of(
+        let found = JobContainers::new(
             &own,
             &services,
             SIZE,
@@ -279,10 +279,10 @@ mod tests {
             container: Container { image: "x".to_owned(), ..own.clone() },
         }];
         let of_fork =
-            JobContainers::of(&own, &sharing, SIZE, &workspace, Some((RepoId(1), VolumeScope::Job)), false);
+            JobContainers::new(&own, &sharing, SIZE, &workspace, Some((RepoId(1), VolumeScope::Job)), false);
         assert!(of_fork.is_err_and(|why| why.contains("cannot share a volume")));
         let bad = |service: Service| {
-            JobContainers::of(&Container::default(), &[service], SIZE, &workspace, None, false)
+            JobContainers::new(&Container::default(), &[service], SIZE, &workspace, None, false)
                 .err()
                 .unwrap_or_default()
         };
@@ -304,7 +304,7 @@ mod tests {
         };
         let two =
             [with_ports("a", &["5432", "8080:80"]), with_ports("b", &["5432:5432", "8080:80", "53/udp"])];
-        let found = JobContainers::of(&Container::default(), &two, SIZE, &workspace, None, false)?;
+        let found = JobContainers::new(&Container::default(), &two, SIZE, &workspace, None, false)?;
         let at =
             |n: usize| found.services[n].ports.iter().map(|(port, at)| (port.own, *at)).collect::<Vec<_>>();
         assert_eq!((at(0), at(1)), (vec![(5432, 5433), (80, 8080)], vec![(5432, 5432), (80, 80), (53, 53)]));
@@ -319,11 +319,11 @@ mod tests {
         );
         assert!(bad(mounting(&["/w/../etc:/a"])).contains("directories of the host cannot be mounted"));
         assert!(bad(mounting(&["/w/a:/troupe"])).contains("nothing can be mounted there"));
-        let part = JobContainers::of(&mounting(&["/w/a:/a"]).container, &[], SIZE, &workspace, None, false);
+        let part = JobContainers::new(&mounting(&["/w/a:/a"]).container, &[], SIZE, &workspace, None, false);
         assert!(part.is_err_and(|why| why.contains("only services")));
         let own = Container { options: "--pid host".to_owned(), ..Container::default() };
         assert!(
-            JobContainers::of(&own, &[], SIZE, &workspace, None, false)
+            JobContainers::new(&own, &[], SIZE, &workspace, None, false)
                 .is_err_and(|why| why.starts_with("container: "))
         );
         Ok(())

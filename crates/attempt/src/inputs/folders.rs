@@ -11,19 +11,19 @@ use containers::{Error, Mount};
 use domain::Container;
 
 use super::workspace::Workspace;
-use crate::disk::directories::Directories;
+use crate::disk::directories::AttemptDirectory;
 
 #[derive(Debug, Clone)]
-pub(crate) struct Folder {
+pub(crate) struct WorkspaceVolume {
     /// Relative to the workspace. Empty for all of it.
     path: PathBuf,
     to: String,
     read_only: bool,
 }
 
-impl Folder {
-    /// Takes such volumes out of a container's. Pure.
-    pub(crate) fn take(
+impl WorkspaceVolume {
+    /// Removes the volumes that are folders of the workspace from a container, and returns them. Pure.
+    pub(crate) fn extract_from_volumes(
         container: &mut Container,
         workspace: &Workspace,
         is_service: bool,
@@ -31,7 +31,7 @@ impl Folder {
         let mut folders = Vec::new();
         for text in std::mem::take(&mut container.volumes) {
             let found = text.split_once(':').and_then(|(from, rest)| {
-                let from = safe_fs::normalized(Path::new(&workspace.respelled(from)));
+                let from = safe_fs::normalized(Path::new(&workspace.translate_paths(from)));
                 Some((from.strip_prefix(&workspace.path).ok()?.to_owned(), rest))
             });
             let Some((path, rest)) = found else {
@@ -39,7 +39,7 @@ impl Folder {
                 continue;
             };
             if !is_service && !path.as_os_str().is_empty() {
-                return Err(refused(format!(
+                return Err(volume_not_allowed(format!(
                     "{text:.200?}: only services can mount a part of the workspace"
                 )));
             }
@@ -52,20 +52,21 @@ impl Folder {
     }
 
     /// Refuses a folder within a writable one: a service could replace it by a link before the next one starts. Pure.
-    pub(crate) fn check(all: &[&Self]) -> Result<(), Error> {
+    pub(crate) fn check_nesting(all: &[&Self]) -> Result<(), Error> {
         let is_within = |inner: &Self, outer: &Self| {
             !outer.read_only && inner.path != outer.path && inner.path.starts_with(&outer.path)
         };
         match all.iter().find(|inner| all.iter().any(|outer| is_within(inner, outer))) {
-            Some(inner) => {
-                Err(refused(format!("{:?} is in another folder that a service can change", inner.path)))
-            }
+            Some(inner) => Err(volume_not_allowed(format!(
+                "{:?} is in another folder that a service can change",
+                inner.path
+            ))),
             None => Ok(()),
         }
     }
 
     /// Creates the folder, so that the engine does not give it to root. Blocking.
-    pub(crate) fn make(&self, directories: &Directories) -> io::Result<()> {
+    pub(crate) fn create(&self, directories: &AttemptDirectory) -> io::Result<()> {
         let mut at = directories.workspace.clone();
         for part in &self.path {
             at.push(part);
@@ -75,11 +76,11 @@ impl Folder {
         Ok(())
     }
 
-    pub(crate) fn mount(&self, directories: &Directories) -> Mount {
+    pub(crate) fn mount(&self, directories: &AttemptDirectory) -> Mount {
         Mount { from: directories.workspace.join(&self.path), to: self.to.clone(), read_only: self.read_only }
     }
 }
 
-fn refused(why: String) -> Error {
+fn volume_not_allowed(why: String) -> Error {
     Error::NotAllowed { action: "mount a volume", why }
 }

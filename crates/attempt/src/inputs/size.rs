@@ -3,20 +3,20 @@
 use domain::{Capacity, JobDefinition, Resources};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Size {
-    /// For all its containers together. 0 means no limit.
+pub(crate) struct JobSize {
+    /// The limits of all the job's containers together. 0 means no limit.
     pub(crate) limits: Resources,
     /// What the job gets when all CPUs are busy.
     pub(crate) reserved_cpu_millis: u32,
-    /// Whether the queue's policy can change it.
+    /// Whether the job states no resources, so that the queue's policy decides them.
     pub(crate) is_unsized: bool,
     /// Whether the options of the job's container limit its memory further.
     pub(crate) has_memory_option: bool,
 }
 
-impl Size {
+impl JobSize {
     /// `machine_cpus` are all that the machine has, which may be more than the node offers.
-    pub(crate) fn of(job: &JobDefinition, node: Capacity, machine_cpus: usize) -> Self {
+    pub(crate) fn on_node(job: &JobDefinition, node: Capacity, machine_cpus: usize) -> Self {
         let mut limits = job.resources;
         if job.sizing.has_fair_memory {
             limits.memory_mib = node.fair_memory_mib();
@@ -33,8 +33,8 @@ impl Size {
         }
     }
 
-    /// For a job in which the kernel has killed a process.
-    pub(crate) fn out_of_memory(self) -> String {
+    /// Explains an out-of-memory kill, and names the setting that gives the job more.
+    pub(crate) fn out_of_memory_message(self) -> String {
         let setting = match self.is_unsized {
             _ if self.has_memory_option => "--memory in the options of its container, up to that",
             true => {

@@ -10,26 +10,27 @@ use forge::app::Permissions;
 use job_services::Access;
 use serde_json::Value as Json;
 
-use crate::disk::directories::Directories;
+use crate::disk::directories::AttemptDirectory;
 use crate::disk::stored;
 use crate::github_app::App;
-use crate::node::services::Parts;
+use crate::node::services::NodeServices;
 use crate::node::toolkit;
 
-/// A token made for one job, or why making it failed. None if the forge gives this cluster no tokens for the repository.
-pub(crate) type MadeToken = Option<Result<String, String>>;
+/// A token made for one job, or why making it failed. None if the forge gives this cluster no tokens for the
+/// repository.
+pub(crate) type ForgeToken = Option<Result<String, String>>;
 
 pub(crate) struct Tokens {
-    pub(crate) forge: MadeToken,
+    pub(crate) forge: ForgeToken,
     pub(crate) toolkit: Option<Access>,
 }
 
-async fn known(root: &Path) -> io::Result<Option<MadeToken>> {
+async fn read_stored_token(root: &Path) -> io::Result<Option<ForgeToken>> {
     let root = root.to_owned();
     blocking(move || stored::read(&root, stored::TOKEN)).await
 }
 
-/// The permissions in a job's contexts. Some levels can only read.
+/// The permissions in a job's contexts, reduced to `read` for runs with a low trust level.
 fn permissions(contexts: &str, event: &Event) -> Permissions {
     let contexts: Json = serde_json::from_str(contexts).unwrap_or_default();
     let mut permissions: Permissions = match contexts.get("permissions") {
@@ -50,32 +51,32 @@ fn permissions(contexts: &str, event: &Event) -> Permissions {
 }
 
 /// The tokens of the attempt with this directory.
-pub(crate) async fn obtain(parts: &Parts, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
-    let toolkit = toolkit::access(Directories::of(root.to_owned()));
-    let (forge, toolkit) = tokio::join!(forge_token(parts, attempt, root), toolkit);
+pub(crate) async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
+    let toolkit = toolkit::read_access(AttemptDirectory::new(root.to_owned()));
+    let (forge, toolkit) = tokio::join!(forge_token(node, attempt, root), toolkit);
     Ok(Tokens { forge: forge?, toolkit: toolkit? })
 }
 
-async fn forge_token(parts: &Parts, attempt: AttemptId, root: &Path) -> io::Result<MadeToken> {
-    if let Some(known) = known(root).await? {
-        return Ok(known);
+async fn forge_token(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<ForgeToken> {
+    if let Some(stored_token) = read_stored_token(root).await? {
+        return Ok(stored_token);
     }
-    let Some((app, repository, wanted)) = asked_token(parts, attempt) else { return Ok(None) };
-    let made = app.token(&repository, &wanted).await.transpose();
-    let (root, copy) = (root.to_owned(), made.clone());
+    let Some((app, repository, wanted)) = token_request(node, attempt) else { return Ok(None) };
+    let token = app.create_token(&repository, &wanted).await.transpose();
+    let (root, copy) = (root.to_owned(), token.clone());
     blocking(move || stored::write(&root, stored::TOKEN, &copy)).await?;
-    Ok(made)
+    Ok(token)
 }
 
 /// Revokes the token of the attempt with this directory.
-pub(crate) async fn revoke(parts: &Parts, root: &Path) {
-    if let (Some(app), Ok(Some(Some(Ok(token))))) = (parts.app.get(), known(root).await) {
+pub(crate) async fn revoke(node: &NodeServices, root: &Path) {
+    if let (Some(app), Ok(Some(Some(Ok(token))))) = (node.github_app.get(), read_stored_token(root).await) {
         app.revoke(&token);
     }
 }
 
-fn asked_token(parts: &Parts, attempt: AttemptId) -> Option<(&App, String, Permissions)> {
-    let (app, state) = (parts.app.get()?, parts.replica.state());
+fn token_request(node: &NodeServices, attempt: AttemptId) -> Option<(&App, String, Permissions)> {
+    let (app, state) = (node.github_app.get()?, node.replica.state());
     let run = state.runs.get(&attempt.job.run)?;
     let repo = state.repos.get(&run.repo?).filter(|repo| app.serves(repo))?;
     let contexts = state.contexts.get(&attempt.job).map(|text| &**text).unwrap_or_default();

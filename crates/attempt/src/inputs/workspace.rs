@@ -5,8 +5,8 @@ use domain::{Repo, Run};
 use expansion::contexts::environment::WORKSPACE;
 use expansion::contexts::urls;
 
-use crate::disk::directories::Directories;
-use crate::node::services::Parts;
+use crate::disk::directories::AttemptDirectory;
+use crate::node::services::NodeServices;
 
 /// GitHub's path of the workspace in container steps.
 pub(crate) const GITHUB_WORKSPACE: &str = "/github/workspace";
@@ -14,51 +14,57 @@ pub(crate) const GITHUB_WORKSPACE: &str = "/github/workspace";
 /// GitHub's path of the home directory that all container steps of a job share.
 pub(crate) const GITHUB_HOME: &str = "/github/home";
 
-/// Has a directory for each repository on GitHub's runners, with the workspace in it.
-const WORK: &str = "/home/runner/work";
+/// On GitHub's runners, the workspace is `NAME/NAME` below this directory.
+const GITHUB_WORK_DIRECTORY: &str = "/home/runner/work";
 
 /// The workspace is always at [`WORKSPACE`], and may also be at GitHub's path.
 #[derive(Debug, Clone)]
 pub(crate) struct Workspace {
-    /// The path that the job is told.
+    /// The value of `GITHUB_WORKSPACE`.
     pub(crate) path: String,
-    /// Those beside the one at [`WORKSPACE`].
+    /// Mounts in addition to the one at [`WORKSPACE`].
     pub(crate) mounts: Vec<Mount>,
 }
 
 impl Workspace {
-    pub(crate) fn of(parts: &Parts, directories: &Directories, run: &Run, repo: Option<&Repo>) -> Self {
+    pub(crate) fn new(
+        node: &NodeServices,
+        directories: &AttemptDirectory,
+        run: &Run,
+        repo: Option<&Repo>,
+    ) -> Self {
         let Some(repo) = repo.filter(|_| *run.is_like_github) else {
-            return Self { path: parts.seen(&directories.workspace, WORKSPACE), mounts: Vec::new() };
+            return Self { path: node.path_in_job(&directories.workspace, WORKSPACE), mounts: Vec::new() };
         };
         let name = folder_name(&urls::repository(repo));
-        let (parent, path) = (format!("{WORK}/{name}"), format!("{WORK}/{name}/{name}"));
+        let (parent, path) =
+            (format!("{GITHUB_WORK_DIRECTORY}/{name}"), format!("{GITHUB_WORK_DIRECTORY}/{name}/{name}"));
         Self {
-            path: parts.seen(&directories.workspace, &path),
+            path: node.path_in_job(&directories.workspace, &path),
             mounts: vec![
-                Mount::writable(directories.around_workspace.clone(), parent),
+                Mount::writable(directories.workspace_parent.clone(), parent),
                 Mount::writable(directories.workspace.clone(), path),
             ],
         }
     }
 
     /// All mounts, for containers other than the job's own.
-    pub(crate) fn all_mounts(&self, directories: &Directories) -> Vec<Mount> {
+    pub(crate) fn all_mounts(&self, directories: &AttemptDirectory) -> Vec<Mount> {
         let mut all = vec![Mount::writable(directories.workspace.clone(), WORKSPACE)];
         all.extend(self.mounts.iter().cloned());
         all
     }
 
     /// Rewrites the lines of a list of paths or globs that begin with [`WORKSPACE`] to begin with [`Self::path`].
-    pub(crate) fn respelled(&self, paths: &str) -> String {
-        let respell = |line: &str| {
+    pub(crate) fn translate_paths(&self, paths: &str) -> String {
+        let translate = |line: &str| {
             let (sign, path) = line.trim().strip_prefix('!').map_or(("", line.trim()), |path| ("!", path));
             match path.strip_prefix(WORKSPACE).filter(|rest| rest.is_empty() || rest.starts_with('/')) {
                 Some(rest) if !self.mounts.is_empty() => format!("{sign}{}{rest}", self.path),
                 _ => line.to_owned(),
             }
         };
-        paths.split('\n').map(respell).collect::<Vec<_>>().join("\n")
+        paths.split('\n').map(translate).collect::<Vec<_>>().join("\n")
     }
 }
 
@@ -78,7 +84,7 @@ mod tests {
         let workspace =
             Workspace { path: "/w/a/a".to_owned(), mounts: vec![Mount::writable("/x".into(), "/w/a")] };
         let paths = "/workspace\n !/workspace/b\n/workspaces\nworkspace/c";
-        assert_eq!(workspace.respelled(paths), "/w/a/a\n!/w/a/a/b\n/workspaces\nworkspace/c");
+        assert_eq!(workspace.translate_paths(paths), "/w/a/a\n!/w/a/a/b\n/workspaces\nworkspace/c");
         assert_eq!(["team/my.app", "team/..", "a:b"].map(folder_name), ["my.app", "repository", "a-b"]);
     }
 }

@@ -11,7 +11,7 @@ use crate::metrics::{ENGINE_BUDGET, ENGINE_USED, EVICTIONS};
 
 /// Time between two checks of the budget and of the free space. Shorter than the budget's grace, so that every check
 /// renews what is in use before the grace ends.
-const CHECK_EVERY: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An image that a container needs.
 #[derive(Clone, Copy)]
@@ -31,7 +31,7 @@ impl ImageSource<'_> {
 
     /// Sends a request that needs the pulled image. Until a container has the image, another node on the same engine
     /// cannot know that it is wanted, and may remove it. It is pulled again then.
-    pub(crate) async fn pull_again_for<T, F>(self, request: impl Fn() -> F) -> Result<T, Error>
+    pub(crate) async fn with_repull<T, F>(self, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -70,7 +70,7 @@ pub(crate) async fn keep_within_budget(executor: &dyn Executor, pinned: &PinnedI
     let Some(beside) = executor.beside() else { return std::future::pending().await };
     let mut was_over = false;
     loop {
-        match beside.evict(&pinned.names(), &record).await {
+        match beside.evict(&pinned.names(), &record_eviction).await {
             Ok(Usage { bytes, budget }) => {
                 gauge!(ENGINE_USED).set(bytes as f64);
                 gauge!(ENGINE_BUDGET).set(budget as f64);
@@ -86,11 +86,11 @@ pub(crate) async fn keep_within_budget(executor: &dyn Executor, pinned: &PinnedI
             // The runners report an engine that does not answer.
             Err(error) => tracing::debug!(%error, "cannot check the disk budget; trying again later"),
         }
-        tokio::time::sleep(CHECK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
-fn record(Eviction { kind, name, bytes, reason }: Eviction) {
+fn record_eviction(Eviction { kind, name, bytes, reason }: Eviction) {
     let (kind, reason) = (kind.as_str(), reason.as_str());
     tracing::info!(kind, name, bytes, reason, "removed the least recently used image or volume");
     counter!(EVICTIONS, "kind" => kind, "reason" => reason).increment(1);

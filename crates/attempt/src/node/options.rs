@@ -20,13 +20,13 @@ use crate::nodejs::{self, Runtimes};
 pub struct Options {
     pub node: NodeId,
     pub name: NodeName,
-    /// Has one subdirectory per attempt. The same directory as in [`LogStore`].
+    /// Has one subdirectory per attempt. Must be the directory of the log store.
     pub attempts: PathBuf,
     /// Says when the disk of `attempts` is low.
     pub budget: Budget,
-    /// For jobs that name no image.
+    /// The image of jobs that name none.
     pub default_image: String,
-    /// Has a Docker engine, for jobs that get their own.
+    /// The image for jobs that get a Docker engine of their own.
     pub engine_image: String,
     /// Images by label, for jobs that name no image.
     pub images: BTreeMap<String, String>,
@@ -53,11 +53,11 @@ pub struct Options {
 impl Options {
     /// The image of a job that names none. What is set for its repository or labels comes before any default, and
     /// the queue's policy before this node's configuration. The policy is not for ad hoc jobs.
-    pub(crate) fn image(&self, policy: &Policy, repo: Option<&RepoName>, labels: &Labels) -> String {
-        let of_policy = repo.and_then(|repo| policy.machine(Some(repo), labels).image);
-        let of_node = || labels.iter().find_map(|label| self.images.get(label)).map(String::as_str);
+    pub(crate) fn image_for_job(&self, policy: &Policy, repo: Option<&RepoName>, labels: &Labels) -> String {
+        let from_policy = repo.and_then(|repo| policy.machine(Some(repo), labels).image);
+        let from_node = || labels.iter().find_map(|label| self.images.get(label)).map(String::as_str);
         let default = policy.machines.defaults.image.as_deref().filter(|_| repo.is_some());
-        of_policy.as_deref().or_else(of_node).or(default).unwrap_or(&self.default_image).to_owned()
+        from_policy.as_deref().or_else(from_node).or(default).unwrap_or(&self.default_image).to_owned()
     }
 }
 
@@ -74,8 +74,8 @@ pub struct Published {
 }
 
 impl Published {
-    /// Has no server for actions, and no Node.js.
-    pub(crate) fn none() -> Self {
+    /// Settings without a server for actions and without Node.js.
+    pub(crate) fn disabled() -> Self {
         let runtimes = Arc::new(Runtimes::new(nodejs::Options::default()));
         Self { rules: Arc::default(), runtimes, isolation: Isolation::default() }
     }

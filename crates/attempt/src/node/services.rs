@@ -21,12 +21,12 @@ use storage::logs::LogStore;
 use super::devices::DeviceError;
 use super::images::PinnedImages;
 use super::options::{Options, Published, Secrets};
-use crate::disk::directories::{AROUND, TEMP_MOUNT};
+use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
 use crate::disk::trash::Trash;
 use crate::github_app::App;
 
 /// Where the cluster has agreed on a limit, its value replaces the one in `options`.
-pub(crate) struct Parts {
+pub(crate) struct NodeServices {
     pub(crate) options: Options,
     pub(crate) replica: SharedReplica,
     pub(crate) executor: Arc<dyn Executor>,
@@ -35,19 +35,19 @@ pub(crate) struct Parts {
     pub(crate) storage: ClusterStorage,
     pub(crate) mirrors: Mirrors,
     pub(crate) trash: Arc<Trash>,
-    pub(crate) pinned: PinnedImages,
+    pub(crate) pinned_images: PinnedImages,
     pub(crate) secrets: OnceLock<Secrets>,
     pub(crate) published: OnceLock<Published>,
-    pub(crate) app: OnceLock<App>,
+    pub(crate) github_app: OnceLock<App>,
 }
 
-impl Parts {
-    pub(crate) fn directory(&self, attempt: AttemptId) -> PathBuf {
+impl NodeServices {
+    pub(crate) fn attempt_directory(&self, attempt: AttemptId) -> PathBuf {
         self.logs.attempt_dir(attempt)
     }
 
     /// The path at which the job sees a directory of this machine.
-    pub(crate) fn seen(&self, directory: &Path, inside: &str) -> String {
+    pub(crate) fn path_in_job(&self, directory: &Path, inside: &str) -> String {
         self.executor.seen(directory, inside).to_string_lossy().into_owned()
     }
 
@@ -87,7 +87,7 @@ impl Parts {
     }
 
     /// The job's own container of an attempt with this fence.
-    pub(crate) async fn container(
+    pub(crate) async fn find_job_container(
         &self,
         attempt: AttemptId,
         fence: Fence,
@@ -107,23 +107,23 @@ impl Parts {
 
     /// Removes all containers of an attempt, including services and steps. Retries until the executor
     /// answers.
-    pub(crate) async fn end_container(&self, attempt: AttemptId, fence: Fence) {
-        while let Err(error) = self.try_to_end(attempt, fence, |_| true).await {
+    pub(crate) async fn remove_containers(&self, attempt: AttemptId, fence: Fence) {
+        while let Err(error) = self.try_remove_containers(attempt, fence, |_| true).await {
             tracing::warn!(%attempt, %error, "cannot remove the container of an attempt yet; its slot stays taken");
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
         }
     }
 
     /// Ends all containers of an attempt except the job's own. Retries until the executor answers.
-    pub(crate) async fn end_beside(&self, attempt: AttemptId, fence: Fence) {
-        while let Err(error) = self.try_to_end(attempt, fence, |part| *part != Part::Job).await {
+    pub(crate) async fn remove_side_containers(&self, attempt: AttemptId, fence: Fence) {
+        while let Err(error) = self.try_remove_containers(attempt, fence, |part| *part != Part::Job).await {
             tracing::warn!(%attempt, %error, "cannot remove the services of an attempt yet; its slot stays taken");
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
         }
     }
 
     /// A stopped container that cannot be removed is harmless, and is left to the next start of this node.
-    pub(crate) async fn try_to_end(
+    pub(crate) async fn try_remove_containers(
         &self,
         attempt: AttemptId,
         fence: Fence,
@@ -135,7 +135,7 @@ impl Parts {
         let same = |found: &Found| found.attempt == attempt && found.fence == fence && which(&found.part);
         for found in all.into_iter().filter(same) {
             if found.part == Part::Engine && found.state == FoundState::Running {
-                self.give_back(&found.id).await;
+                self.reclaim_engine_files(&found.id).await;
             }
             if found.part == Part::Engine && !which(&Part::Job) {
                 self.executor.stop(&found.id, Duration::ZERO).await?;
@@ -155,13 +155,13 @@ impl Parts {
 
     /// Takes ownership of the files that the containers of a job's engine wrote, so that this process can delete
     /// them. Call this before the engine is removed.
-    pub(crate) async fn give_back(&self, engine: &ContainerId) {
+    pub(crate) async fn reclaim_engine_files(&self, engine: &ContainerId) {
         let Some(beside) = self.executor.beside() else { return };
-        if let Err(error) = beside.give_back(engine, &[WORKSPACE, AROUND, TEMP_MOUNT]).await {
+        if let Err(error) = beside.give_back(engine, &[WORKSPACE, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await {
             tracing::warn!(id = engine.0, %error, "cannot take back the files of a job's Docker engine");
         }
     }
 }
 
 /// Delay before asking an executor again that did not answer.
-pub(crate) const RETRY: Duration = Duration::from_secs(1);
+pub(crate) const EXECUTOR_RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -18,7 +18,7 @@ use super::{Error, Libc, Options, Runtime, lists};
 const MAX_ARCHIVE_BYTES: u64 = 200 * 1000 * 1000;
 /// Maximum size of a list, in bytes.
 const MAX_LIST_BYTES: u64 = 4 * 1000 * 1000;
-const CONNECTED_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Download<'a> {
     options: &'a Options,
@@ -46,29 +46,29 @@ impl<'a> Download<'a> {
         }
         // An error means that a provider is installed already.
         drop(rustls::crypto::ring::default_provider().install_default());
-        let http = Client::builder().timeout(options.timeout).connect_timeout(CONNECTED_WITHIN).build();
-        let http = http.map_err(|error| failed(runtime, url, innermost(error)))?;
+        let http = Client::builder().timeout(options.timeout).connect_timeout(CONNECT_TIMEOUT).build();
+        let http = http.map_err(|error| failed(runtime, url, root_cause(error)))?;
         Ok(Self { options, runtime, http })
     }
 
     /// Downloads the runtime into a directory.
     pub(super) async fn run(&self, into: &Path) -> Result<(), Error> {
-        let archive = self.newest().await?;
-        let file = self.load(&archive).await?;
+        let archive = self.find_newest_archive().await?;
+        let file = self.download_archive(&archive).await?;
         let to = into.to_owned();
         blocking(move || unpack(file, &to)).await.map_err(|error| {
             self.failed(&archive.url, format_args!("cannot unpack it into {}: {error}", into.display()))
         })
     }
 
-    async fn newest(&self) -> Result<Archive, Error> {
+    async fn find_newest_archive(&self) -> Result<Archive, Error> {
         let Runtime { major, libc } = self.runtime;
         let official = format!("{}/latest-v{major}.x", self.options.url.trim_end_matches('/'));
         let official = self.archive_in(&official, Libc::Glibc).await;
         if libc == Libc::Glibc {
             return official;
         }
-        // Other images get this version. Take the same one, if it was built for musl.
+        // Prefer the version that images with glibc get, if it was built for musl.
         let server = self.options.musl_url.trim_end_matches('/');
         if let Ok(Archive { version, .. }) = official
             && let Ok(same) = self.archive_in(&format!("{server}/{version}"), libc).await
@@ -76,8 +76,8 @@ impl<'a> Download<'a> {
             return Ok(same);
         }
         let (index, platform) = (format!("{server}/index.tab"), lists::platform(libc));
-        let versions = self.list(&index).await?;
-        let version = lists::newest(&versions, major, &platform)
+        let versions = self.fetch_list(&index).await?;
+        let version = lists::newest_version(&versions, major, &platform)
             .ok_or_else(|| self.failed(&index, format_args!("it lists no v{major} for {platform}")))?;
         self.archive_in(&format!("{server}/{version}"), libc).await
     }
@@ -86,24 +86,24 @@ impl<'a> Download<'a> {
     async fn archive_in(&self, directory: &str, libc: Libc) -> Result<Archive, Error> {
         let (major, platform) = (self.runtime.major, lists::platform(libc));
         let url = format!("{directory}/SHASUMS256.txt");
-        let list = self.list(&url).await?;
-        let (version, sha256) = lists::archive(&list, major, &platform).ok_or_else(|| {
+        let list = self.fetch_list(&url).await?;
+        let (version, sha256) = lists::find_archive(&list, major, &platform).ok_or_else(|| {
             self.failed(&url, format_args!("it lists no node-v{major}.*-{platform}.tar.gz"))
         })?;
         let url = format!("{directory}/node-{version}-{platform}.tar.gz");
         Ok(Archive { url, version: version.to_owned(), sha256: sha256.to_owned() })
     }
 
-    async fn list(&self, url: &str) -> Result<String, Error> {
+    async fn fetch_list(&self, url: &str) -> Result<String, Error> {
         let mut list = Vec::new();
         self.get(url, MAX_LIST_BYTES, &mut list).await?;
         String::from_utf8(list).map_err(|error| self.failed(url, error))
     }
 
     /// Downloads an archive into a file without a name, of which a killed process leaves nothing.
-    async fn load(&self, archive: &Archive) -> Result<File, Error> {
+    async fn download_archive(&self, archive: &Archive) -> Result<File, Error> {
         let (url, listed, cache) = (&archive.url, &archive.sha256, &self.options.cache);
-        let disk = |error| self.unwritten(url, &error);
+        let disk = |error| self.write_error(url, &error);
         tokio::fs::create_dir_all(cache).await.map_err(disk)?;
         let mut file = tokio::fs::File::from_std(tempfile::tempfile_in(cache).map_err(disk)?);
         let found = self.get(url, MAX_ARCHIVE_BYTES, &mut file).await?;
@@ -117,8 +117,8 @@ impl<'a> Download<'a> {
 
     /// Writes the content of a URL and returns its SHA-256 in hexadecimal.
     async fn get(&self, url: &str, limit: u64, to: &mut (impl AsyncWrite + Unpin)) -> Result<String, Error> {
-        let http = |error| self.failed(url, innermost(error));
-        let disk = |error| self.unwritten(url, &error);
+        let http = |error| self.failed(url, root_cause(error));
+        let disk = |error| self.write_error(url, &error);
         let answer = self.http.get(url).send().await.and_then(Response::error_for_status);
         let mut answer = answer.map_err(http)?;
         let announced = answer.content_length().unwrap_or_default();
@@ -135,7 +135,7 @@ impl<'a> Download<'a> {
         Ok(hex::encode(digest.finalize()))
     }
 
-    fn unwritten(&self, url: &str, error: &io::Error) -> Error {
+    fn write_error(&self, url: &str, error: &io::Error) -> Error {
         self.failed(url, format_args!("cannot write it into {}: {error}", self.options.cache.display()))
     }
 
@@ -149,7 +149,7 @@ fn failed(runtime: Runtime, url: &str, why: impl Display) -> Error {
     Error::Download { major: runtime.major, name, url: without_password(url), why }
 }
 
-/// Jobs show the error in their logs.
+/// Removes credentials, because jobs show the error in their logs.
 fn without_password(url: &str) -> String {
     let Ok(mut url) = Url::parse(url) else { return url.to_owned() };
     // Fails only for URLs that cannot have a password.
@@ -157,8 +157,8 @@ fn without_password(url: &str) -> String {
     url.into()
 }
 
-/// The message of the first cause. The others only say that a request failed.
-fn innermost(error: reqwest::Error) -> String {
+/// The message of the root cause. The outer errors only say that a request failed.
+fn root_cause(error: reqwest::Error) -> String {
     let error = error.without_url();
     let mut cause: &dyn std::error::Error = &error;
     while let Some(source) = cause.source() {

@@ -17,7 +17,7 @@ pub(super) fn platform(libc: Libc) -> String {
 
 /// Finds the archive for a platform in a `SHASUMS256.txt`, which lists the files of one release. Returns its
 /// version (with a leading `v`) and its SHA-256 in hexadecimal.
-pub(super) fn archive<'a>(list: &'a str, major: u16, platform: &str) -> Option<(&'a str, &'a str)> {
+pub(super) fn find_archive<'a>(list: &'a str, major: u16, platform: &str) -> Option<(&'a str, &'a str)> {
     let (start, end) = (format!("v{major}."), format!("-{platform}.tar.gz"));
     list.lines().find_map(|line| {
         let (sha256, name) = line.split_once("  ")?;
@@ -27,7 +27,7 @@ pub(super) fn archive<'a>(list: &'a str, major: u16, platform: &str) -> Option<(
 }
 
 /// Finds the newest version that was built for a platform in an `index.tab`, which lists the newest first.
-pub(super) fn newest<'a>(index: &'a str, major: u16, platform: &str) -> Option<&'a str> {
+pub(super) fn newest_version<'a>(index: &'a str, major: u16, platform: &str) -> Option<&'a str> {
     let start = format!("v{major}.");
     index.lines().find_map(|line| {
         let mut columns = line.split('\t');
@@ -49,10 +49,10 @@ mod tests {
             03  node-v24.1.0-linux-x64.tar.xz\n\
             04  node-v24.1.0-linux-x64.tar.gz\n\
             05  node-v24.1.0.tar.gz\n";
-        assert_eq!(archive(list, 24, "linux-x64"), Some(("v24.1.0", "04")));
-        assert_eq!(archive(list, 24, "linux-x64-musl"), Some(("v24.1.0", "02")));
-        assert_eq!(archive(list, 24, "linux-arm64"), None);
-        assert_eq!(archive(list, 2, "linux-x64"), None);
+        assert_eq!(find_archive(list, 24, "linux-x64"), Some(("v24.1.0", "04")));
+        assert_eq!(find_archive(list, 24, "linux-x64-musl"), Some(("v24.1.0", "02")));
+        assert_eq!(find_archive(list, 24, "linux-arm64"), None);
+        assert_eq!(find_archive(list, 2, "linux-x64"), None);
     }
 
     #[test]
@@ -63,7 +63,7 @@ mod tests {
             v24.2.0\t2025-06-09\theaders,linux-x64-musl-debug\t11\n\
             v24.1.0\t2025-05-21\theaders,linux-x64-musl\t11\n\
             v24.0.0\t2025-05-06\theaders,linux-x64-musl\t11\n";
-        assert_eq!(newest(index, 24, "linux-x64-musl"), Some("v24.1.0"));
-        assert_eq!(newest(index, 24, "linux-arm64-musl"), None);
+        assert_eq!(newest_version(index, 24, "linux-x64-musl"), Some("v24.1.0"));
+        assert_eq!(newest_version(index, 24, "linux-arm64-musl"), None);
     }
 }

@@ -92,34 +92,34 @@ impl Runtimes {
 
     /// Whether the administrator's directory has this version.
     pub async fn is_provided(&self, major: u16, libc: Libc) -> bool {
-        provided(&self.options, Runtime { major, libc }).await.is_some()
+        provided_directory(&self.options, Runtime { major, libc }).await.is_some()
     }
 
     fn search(&self, runtime: Runtime) -> Shared<Search> {
         let mut searches = self.searches.lock().unwrap_or_else(PoisonError::into_inner);
         let running = searches.get(&runtime).and_then(WeakShared::upgrade);
         running.filter(|search| search.peek().is_none()).unwrap_or_else(|| {
-            let search = find(self.options.clone(), runtime).boxed().shared();
+            let search = find_or_download(self.options.clone(), runtime).boxed().shared();
             searches.extend(search.downgrade().map(|weak| (runtime, weak)));
             search
         })
     }
 }
 
-async fn provided(options: &Options, runtime: Runtime) -> Option<PathBuf> {
+async fn provided_directory(options: &Options, runtime: Runtime) -> Option<PathBuf> {
     let directory = options.directory.join(runtime.to_string());
     (!options.directory.as_os_str().is_empty() && has_node(&directory).await).then_some(directory)
 }
 
-async fn find(options: Options, runtime: Runtime) -> Result<PathBuf, Error> {
-    if let Some(provided) = provided(&options, runtime).await {
+async fn find_or_download(options: Options, runtime: Runtime) -> Result<PathBuf, Error> {
+    if let Some(provided) = provided_directory(&options, runtime).await {
         return Ok(provided);
     }
-    let kept = options.cache.join(runtime.to_string());
-    if !has_node(&kept).await {
-        Download::new(&options, runtime)?.run(&kept).await?;
+    let cached = options.cache.join(runtime.to_string());
+    if !has_node(&cached).await {
+        Download::new(&options, runtime)?.run(&cached).await?;
     }
-    Ok(kept)
+    Ok(cached)
 }
 
 async fn has_node(directory: &Path) -> bool {

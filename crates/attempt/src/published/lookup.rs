@@ -1,11 +1,11 @@
-//! Reads the action of a step that a running job has reached, and brings what that action needs.
+//! Resolves the action of a step that a running job has reached, and fetches what that action needs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{ActionSource, LateAction};
-use expansion::delivery::Pins;
+use expansion::delivery::ActionPins;
 use expansion::isolation::tasks::{ReadAction, Repository};
 use expansion::traced::spawn_blocking;
 use tokio::time::Instant;
@@ -13,22 +13,23 @@ use workflow::model::{Files, Pinned};
 use workflow::steps::{Found, Wanted};
 use workflow::{Remote, directory_of};
 
-use super::supplier::{PATIENCE, PAUSE, Supplier};
+use super::provider::{ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT};
 use crate::disk::hashes;
 
-/// Stands in for a commit. The job can change its files at any time, so they are parsed only in a child process.
+/// Reads actions from the workspace instead of a commit. The job can change its files at any time, so they are
+/// parsed only in a child process.
 struct WorkspaceFiles {
     workspace: PathBuf,
     /// Where the job sees it.
-    seen: PathBuf,
-    pins: Pins,
+    path_in_job: PathBuf,
+    pins: ActionPins,
 }
 
 impl Files for WorkspaceFiles {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
-        hashes::read_linked(
+        hashes::read_workspace_file(
             &self.workspace,
-            &self.seen,
+            &self.path_in_job,
             Path::new(&directory_of(uses)?),
             git::MAX_WORKFLOW_BYTES,
         )
@@ -53,28 +54,31 @@ impl Repository for WorkspaceFiles {
     }
 }
 
-pub(crate) async fn find(supplier: Supplier, wanted: Wanted) -> Found {
+pub(crate) async fn resolve_action(provider: ActionProvider, wanted: Wanted) -> Found {
     // A step with a built-in action does not wait: its server may never be in reach.
-    let patience =
-        if matches!(wanted.late, LateAction::Published { .. }) { Duration::ZERO } else { PATIENCE };
-    let until = Instant::now() + patience;
+    let timeout =
+        if matches!(wanted.late, LateAction::Published { .. }) { Duration::ZERO } else { FETCH_TIMEOUT };
+    let until = Instant::now() + timeout;
     loop {
-        match try_to_find(&supplier, wanted.clone()).await {
+        match try_resolve_action(&provider, wanted.clone()).await {
             Ok(found) => return found,
             Err(why) if Instant::now() >= until => return Found::Unusable(why),
             Err(why) => tracing::warn!(why, "a step waits for what its action needs"),
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(FETCH_RETRY_DELAY).await;
     }
 }
 
-/// The cause of an error may go away.
-async fn try_to_find(supplier: &Supplier, Wanted { late, inputs, .. }: Wanted) -> Result<Found, String> {
-    let rules = Arc::new(supplier.published.rules.in_force(&supplier.parts.replica.state()));
+/// An error is transient, so the caller may retry.
+async fn try_resolve_action(
+    provider: &ActionProvider,
+    Wanted { late, inputs, .. }: Wanted,
+) -> Result<Found, String> {
+    let rules = Arc::new(provider.published.rules.in_force(&provider.node.replica.state()));
     let files = Arc::new(WorkspaceFiles {
-        workspace: supplier.directories.workspace.clone(),
-        seen: supplier.workspace.clone().into(),
-        pins: Pins::new(supplier.parts.mirrors.clone(), rules, supplier.shared()),
+        workspace: provider.directories.workspace.clone(),
+        path_in_job: provider.workspace.clone().into(),
+        pins: ActionPins::new(provider.node.mirrors.clone(), rules, provider.shared_repositories()),
     });
     if let LateAction::InWorkspace { path, digest, .. } = &late {
         let (path, files) = (path.clone(), Arc::clone(&files));
@@ -85,7 +89,7 @@ async fn try_to_find(supplier: &Supplier, Wanted { late, inputs, .. }: Wanted) -
             Some(_) => {}
         }
     }
-    let read = supplier.published.isolation.run(ReadAction { late, inputs }, Arc::clone(&files) as _).await;
+    let read = provider.published.isolation.run(ReadAction { late, inputs }, Arc::clone(&files) as _).await;
     if let Some(why) = files.pins.outage() {
         return Err(format!("the action cannot be fetched: {why}"));
     }
@@ -93,6 +97,6 @@ async fn try_to_find(supplier: &Supplier, Wanted { late, inputs, .. }: Wanted) -
         Ok(action) => action,
         Err(why) => return Ok(Found::Unusable(why)),
     };
-    supplier.add(&action).await?;
+    provider.add(&action).await?;
     Ok(Found::Other(Box::new(action)))
 }

@@ -7,31 +7,36 @@ use containers::{BesideSpec, ContainerId, Mount, Part};
 use domain::Outcome;
 use tokio::time::Instant;
 
-use super::attempt::{Life, NoStart, lease_of};
-use crate::disk::directories::{AROUND, ENGINE_SOCKET};
-use crate::inputs::containers::OwnEngine;
+use super::attempt::{RunningAttempt, StartError, container_lease};
+use crate::disk::directories::{ENGINE_SOCKET, WORKSPACE_PARENT_MOUNT};
+use crate::inputs::containers::JobEngine;
 use crate::node::images::ImageSource;
 
 /// The directory of the socket in the engine's container.
-const DIRECTORY: &str = "/troupe/engine";
+const SOCKET_DIRECTORY: &str = "/troupe/engine";
 
 /// Starts the job's own engine and waits until it answers, at most until the deadline. None if the job gets none.
-pub(super) async fn start(running: &mut Life, deadline: Instant) -> Result<Option<ContainerId>, NoStart> {
-    let Some(OwnEngine { extras, resources }) = running.given.containers.engine.clone() else {
+pub(super) async fn start(
+    running: &mut RunningAttempt,
+    deadline: Instant,
+) -> Result<Option<ContainerId>, StartError> {
+    let Some(JobEngine { extras, resources }) = running.inputs.containers.engine.clone() else {
         return Ok(None);
     };
-    let parts = Arc::clone(&running.parts);
-    let failed = |why: &str| NoStart::Ended(Outcome::Failed, why.to_owned());
-    let beside = parts.executor.beside();
+    let node = Arc::clone(&running.node);
+    let failed = |why: &str| StartError::Ended(Outcome::Failed, why.to_owned());
+    let beside = node.executor.beside();
     let beside = beside
         .ok_or_else(|| failed("this node runs jobs as plain processes, so it cannot run Docker engines"))?;
-    let image = &parts.options.engine_image;
-    let source = ImageSource { executor: &*parts.executor, name: image, credentials: None };
-    let had = running.patiently(|| source.pull());
-    running.until(deadline, &format!("pulling image {image} of the job's Docker engine"), had).await?;
-    let workspace = running.given.workspace.all_mounts(&running.directories);
-    let socket = Mount::writable(running.directories.engine.clone(), DIRECTORY);
-    let around = Mount::writable(running.directories.around_workspace.clone(), AROUND);
+    let image = &node.options.engine_image;
+    let source = ImageSource { executor: &*node.executor, name: image, credentials: None };
+    let pulled = running.retry_executor(|| source.pull());
+    running
+        .with_deadline(deadline, &format!("pulling image {image} of the job's Docker engine"), pulled)
+        .await?;
+    let workspace = running.inputs.workspace.all_mounts(&running.directories);
+    let socket = Mount::writable(running.directories.engine.clone(), SOCKET_DIRECTORY);
+    let parent = Mount::writable(running.directories.workspace_parent.clone(), WORKSPACE_PARENT_MOUNT);
     let spec = BesideSpec {
         attempt: running.task.attempt,
         fence: running.task.fence,
@@ -39,34 +44,41 @@ pub(super) async fn start(running: &mut Life, deadline: Instant) -> Result<Optio
         image: image.clone(),
         permit: running.directories.permit.clone(),
         // The engine mounts directories of the job at the paths that the job knows.
-        mounts: workspace.into_iter().chain([socket, around]).chain(running.directories.given()).collect(),
+        mounts: workspace
+            .into_iter()
+            .chain([socket, parent])
+            .chain(running.directories.shared_mounts())
+            .collect(),
         workdir: None,
         env: Vec::new(),
         entrypoint: None,
         command: None,
         resources,
-        pids: parts.options.pids,
+        pids: node.options.pids,
         slot: running.task.slot,
         extras,
-        lease: lease_of(&running.task),
+        lease: container_lease(&running.task),
     };
-    let socket = format!("{DIRECTORY}/{ENGINE_SOCKET}");
+    let socket = format!("{SOCKET_DIRECTORY}/{ENGINE_SOCKET}");
     let start = || beside.start_engine(spec.clone(), &socket);
-    let started = running.patiently(|| source.pull_again_for(start));
-    let id = running.until(deadline, "starting the job's Docker engine", started).await?;
-    running.tap.say(0, &format!("Docker engine: started {image}")).await;
+    let started = running.retry_executor(|| source.with_repull(start));
+    let id = running.with_deadline(deadline, "starting the job's Docker engine", started).await?;
+    running.log.write_message(0, &format!("Docker engine: started {image}")).await;
     Ok(Some(id))
 }
 
 /// Adds to the log why the job's own engine is gone, if it is: the steps have only seen failed connections.
-pub(super) async fn log_early_exit(running: &mut Life) {
-    let parts = Arc::clone(&running.parts);
-    let Some(beside) = parts.executor.beside().filter(|_| running.given.containers.engine.is_some()) else {
+pub(super) async fn log_early_exit(running: &mut RunningAttempt) {
+    let node = Arc::clone(&running.node);
+    let Some(beside) = node.executor.beside().filter(|_| running.inputs.containers.engine.is_some()) else {
         return;
     };
     let id = beside.called(running.task.attempt, &Part::Engine, running.task.slot).id;
     if let Ok(Standing::Ended(exit)) = beside.standing(&ContainerId(id)).await {
         let memory = if exit.oom_killed { " (out of memory)" } else { "" };
-        running.tap.say(0, &format!("the job's Docker engine ended with code {}{memory}", exit.code)).await;
+        running
+            .log
+            .write_message(0, &format!("the job's Docker engine ended with code {}{memory}", exit.code))
+            .await;
     }
 }

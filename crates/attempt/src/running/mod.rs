@@ -21,34 +21,34 @@ use expansion::traced::blocking;
 use faults::Point;
 use futures::FutureExt;
 
-use crate::node::services::Parts;
+use crate::node::services::NodeServices;
 use crate::node::toolkit;
-use crate::steps::outcome::{Cause, conclude};
-use crate::work::{Finished, Task};
-use attempt::{Life, NoStart};
+use crate::steps::outcome::{StopCause, conclude};
+use crate::work::{AttemptResult, Task};
+use attempt::{RunningAttempt, StartError};
 
 /// Runs an attempt with its services. Ad hoc jobs have none.
-pub(crate) async fn run(parts: Arc<Parts>, task: Task) -> Finished {
+pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
-    let caches = contexts::cache_access(&parts.replica.state(), attempt.job);
+    let caches = contexts::cache_access(&node.replica.state(), attempt.job);
     let mut server = None;
     if let Some(caches) = caches {
-        let parts = Arc::clone(&parts);
-        match blocking(move || toolkit::start(&parts, attempt, fence, caches)).await {
+        let node = Arc::clone(&node);
+        match blocking(move || toolkit::start(&node, attempt, fence, caches)).await {
             Ok(started) => server = started,
-            // Its container may be running, and may not need them.
+            // The adopted container may be running, and may never use these services.
             Err(error) if task.adopted => {
                 tracing::warn!(%attempt, %error, "cannot restart the cache and artifact services of a job")
             }
             Err(error) => {
-                return Finished::bare(
+                return AttemptResult::new(
                     Outcome::Lost,
                     format!("cannot start the job's cache and artifact services: {error}"),
                 );
             }
         }
     }
-    let mut finished = open_and_run(parts, task).boxed().await;
+    let mut finished = open_and_run(node, task).boxed().await;
     if let Some(server) = server
         && let Some(Some(warning)) = kill.run_until_cancelled(server.finish()).await
     {
@@ -60,20 +60,20 @@ pub(crate) async fn run(parts: Arc<Parts>, task: Task) -> Finished {
 
 /// Runs an attempt. When this returns, nothing of the attempt runs any more, so it may be given to another
 /// node.
-async fn open_and_run(parts: Arc<Parts>, task: Task) -> Finished {
+async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
-    match Life::open(Arc::clone(&parts), task).await {
+    match RunningAttempt::open(Arc::clone(&node), task).await {
         Ok(running) => run_to_end(running).await,
         Err(finished) => {
             if adopted {
-                parts.end_container(attempt, fence).await;
+                node.remove_containers(attempt, fence).await;
             }
             finished
         }
     }
 }
 
-async fn run_to_end(mut owned: Life) -> Finished {
+async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
     let running = &mut owned;
     let (outcome, reason) = match start::start_container(running).await {
         Ok((id, still)) => {
@@ -83,29 +83,29 @@ async fn run_to_end(mut owned: Life) -> Finished {
                 engine::log_early_exit(running).await;
             }
             if running.has_other_containers() {
-                running.parts.end_beside(running.task.attempt, running.task.fence).await;
+                running.node.remove_side_containers(running.task.attempt, running.task.fence).await;
             }
             end
         }
-        Err(NoStart::Ended(outcome, reason)) => conclude_failed_start(running, outcome, reason).await,
-        Err(NoStart::Gone) => {
-            running.parts.end_container(running.task.attempt, running.task.fence).await;
-            let trouble = lookups::drain(running).await.err();
-            conclude_gone(running, trouble)
+        Err(StartError::Ended(outcome, reason)) => conclude_failed_start(running, outcome, reason).await,
+        Err(StartError::ContainerGone) => {
+            running.node.remove_containers(running.task.attempt, running.task.fence).await;
+            let drain_error = lookups::drain(running).await.err();
+            conclude_gone(running, drain_error)
         }
     };
     if outcome == Outcome::Cancelled
         && let Some(by) = preempted_by(running).await
     {
         let line = format!("preempted by job {by}, which has a higher priority; this job will run again");
-        running.tap.say(0, &line).await;
+        running.log.write_message(0, &line).await;
     }
     results::store(owned, outcome, reason).await
 }
 
 /// The job for which this attempt was stopped. None if the attempt's own job was cancelled.
-async fn preempted_by(running: &Life) -> Option<JobId> {
-    let (replica, id) = (&running.parts.replica, running.task.attempt.job);
+async fn preempted_by(running: &RunningAttempt) -> Option<JobId> {
+    let (replica, id) = (&running.node.replica, running.task.attempt.job);
     let is_preemptible = replica.state().jobs.get(&id)?.requirements().preemptible;
     if is_preemptible && !replica.state().must_stop(id) {
         // The leader's order to stop can arrive before the log entry that caused it.
@@ -116,29 +116,33 @@ async fn preempted_by(running: &Life) -> Option<JobId> {
 }
 
 /// Ends an attempt whose start failed. If a start was requested, the container may have run all the same.
-async fn conclude_failed_start(running: &mut Life, outcome: Outcome, reason: String) -> (Outcome, String) {
-    if running.exposed {
-        running.parts.end_container(running.task.attempt, running.task.fence).await;
-        let trouble = lookups::drain(running).await.err();
-        if running.tap.lead().is_some_and(|lead| lead.end.is_some()) {
-            let wanted = match (running.task.kill.is_cancelled(), running.task.cancel.is_cancelled()) {
-                (true, _) => Some(Cause::Killed),
-                (false, true) => Some(Cause::Cancelled),
+async fn conclude_failed_start(
+    running: &mut RunningAttempt,
+    outcome: Outcome,
+    reason: String,
+) -> (Outcome, String) {
+    if running.start_requested {
+        running.node.remove_containers(running.task.attempt, running.task.fence).await;
+        let drain_error = lookups::drain(running).await.err();
+        if running.log.driver().is_some_and(|driver| driver.end.is_some()) {
+            let requested = match (running.task.kill.is_cancelled(), running.task.cancel.is_cancelled()) {
+                (true, _) => Some(StopCause::Killed),
+                (false, true) => Some(StopCause::Cancelled),
                 (false, false) => None,
             };
-            return conclude_gone(running, trouble.or(wanted));
+            return conclude_gone(running, drain_error.or(requested));
         }
     }
     // The engine's message may quote values that were computed from secrets.
-    let reason = running.tap.masked(&reason);
-    running.tap.say(0, &reason).await;
+    let reason = running.log.masked(&reason);
+    running.log.write_message(0, &reason).await;
     (outcome, reason)
 }
 
 /// The result of an attempt whose container no longer exists.
-fn conclude_gone(running: &mut Life, cause: Option<Cause>) -> (Outcome, String) {
+fn conclude_gone(running: &mut RunningAttempt, cause: Option<StopCause>) -> (Outcome, String) {
     let gone = Err(Error::Gone(String::new()));
-    conclude(cause, running.said(), &gone, running.asked(), running.given.size)
+    conclude(cause, running.steps_outcome(), &gone, running.is_cancel_requested(), running.inputs.size)
 }
 
 /// Adds a warning if the job's own annotations leave room for it.

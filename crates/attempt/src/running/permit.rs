@@ -14,37 +14,37 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use crate::disk::directories::Directories;
+use crate::disk::directories::AttemptDirectory;
 
 /// Rewrites an attempt's permit at each renewal of the lease, until this value is dropped.
-pub(super) struct Permits {
-    shared: Arc<Shared>,
+pub(super) struct PermitWriter {
+    file: Arc<PermitFile>,
     _renewals: JoinSet<()>,
 }
 
-struct Shared {
-    directories: Directories,
+struct PermitFile {
+    directories: AttemptDirectory,
     /// Cancelled before this node takes a new lease after losing one.
     lease: Lease,
     /// Total time for which the attempt was paused.
     paused: Mutex<Duration>,
 }
 
-impl Permits {
+impl PermitWriter {
     /// Starts writing as soon as the file exists.
-    pub(super) fn begin(
+    pub(super) fn start(
         attempt: AttemptId,
-        directories: Directories,
+        directories: AttemptDirectory,
         lease: Lease,
         paused: Duration,
     ) -> Self {
         let (mut renewed, kill) = (lease.until.clone(), lease.kill.clone());
-        let shared = Arc::new(Shared { directories, lease, paused: Mutex::new(paused) });
-        let (mut renewals, of_renewals) = (JoinSet::new(), Arc::clone(&shared));
+        let file = Arc::new(PermitFile { directories, lease, paused: Mutex::new(paused) });
+        let (mut renewals, renewed_file) = (JoinSet::new(), Arc::clone(&file));
         let task = async move {
             loop {
-                let (shared, killed) = (Arc::clone(&of_renewals), kill.is_cancelled());
-                let written = spawn_blocking(move || shared.write()).await;
+                let (file, killed) = (Arc::clone(&renewed_file), kill.is_cancelled());
+                let written = spawn_blocking(move || file.write()).await;
                 match written {
                     Ok(Ok(())) => {}
                     // The attempt is not prepared yet, or already cleaned up.
@@ -61,18 +61,18 @@ impl Permits {
             }
         };
         renewals.spawn(task.in_current_span());
-        Self { shared, _renewals: renewals }
+        Self { file, _renewals: renewals }
     }
 
     pub(super) fn paused(&self) -> Duration {
-        *self.shared.paused.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.file.paused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the total paused time and writes it to the permit. Logs a warning if that fails.
-    pub(super) async fn stood_still(&self, total: Duration) {
-        *self.shared.paused.lock().unwrap_or_else(PoisonError::into_inner) = total;
-        let shared = Arc::clone(&self.shared);
-        let written = spawn_blocking(move || shared.write()).await;
+    pub(super) async fn set_paused_total(&self, total: Duration) {
+        *self.file.paused.lock().unwrap_or_else(PoisonError::into_inner) = total;
+        let file = Arc::clone(&self.file);
+        let written = spawn_blocking(move || file.write()).await;
         if !matches!(written, Ok(Ok(()))) {
             tracing::warn!(
                 ?written,
@@ -81,26 +81,26 @@ impl Permits {
         }
     }
 
-    pub(super) fn now(&self) -> Permit {
-        self.shared.now()
+    pub(super) fn current(&self) -> Permit {
+        self.file.current()
     }
 }
 
-impl Shared {
-    fn now(&self) -> Permit {
+impl PermitFile {
+    fn current(&self) -> Permit {
         let paused = *self.paused.lock().unwrap_or_else(PoisonError::into_inner);
-        of(self.lease.end(), paused)
+        permit_for_lease(self.lease.end(), paused)
     }
 
     /// Blocking. The lock orders the writes, and each one writes the current values.
     fn write(&self) -> std::io::Result<()> {
         let paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
-        self.directories.permit(of(self.lease.end(), *paused))
+        self.directories.permit(permit_for_lease(self.lease.end(), *paused))
     }
 }
 
 /// Converts a lease to time since boot. Without a lease, the permit has already expired.
-fn of(lease: Option<Instant>, paused: Duration) -> Permit {
+fn permit_for_lease(lease: Option<Instant>, paused: Duration) -> Permit {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let until = lease
         .map(|until| clock::since_boot().saturating_add(until.saturating_duration_since(Instant::now())));

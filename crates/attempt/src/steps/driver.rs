@@ -15,10 +15,10 @@ use workflow::steps::{
     Answer, Course, End, Found, Given, Mode, Next, Note, Order, Over, Post, Wanted, What, Written,
 };
 
-use super::results::{DockerDone, NativeDone};
-use crate::work::Told;
+use super::results::{BuiltinOutput, ContainerStepOutput};
+use crate::work::AttemptProgress;
 
-const UNTOUCHED: StepResult = StepResult {
+const NOT_STARTED: StepResult = StepResult {
     exit_code: None,
     signal: None,
     name: String::new(),
@@ -27,40 +27,40 @@ const UNTOUCHED: StepResult = StepResult {
     finished_at: Timestamp(0),
 };
 /// Maximum length of the reason for a job's end, in characters, because the job can influence it.
-const MAX_REASON: usize = 1000;
-/// In characters. Longer computed names of steps are cut.
-const MAX_NAME: usize = 100;
+const MAX_REASON_CHARS: usize = 1000;
+/// Longer computed step names are truncated.
+const MAX_NAME_CHARS: usize = 100;
 /// Maximum total size of summaries, in bytes.
-const MAX_SUMMARIES: usize = 4 * 1024 * 1024;
+const MAX_SUMMARY_BYTES: usize = 4 * 1024 * 1024;
 
 /// What the node stores in the journal for a restart.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Noted {
-    /// The result of `hashFiles` for these patterns. Needed until the course has passed the question.
+pub(crate) enum JournalEntry {
+    /// The result of `hashFiles` for these patterns. Needed until the sequencer has used it.
     Hash(Vec<String>, Result<String, String>),
     /// The result of an order that the node ran itself.
-    Answer(u32, Result<Did, String>),
+    NodeStep(u32, Result<NodeStepOutput, String>),
     /// Total time for which the job was paused, in milliseconds. Written just before it resumes.
     Paused(u64),
-    /// The action of this step. Only for runs of the third release.
+    /// The action that was resolved for this step. Written since release 0.3.
     Action(Vec<usize>, Found),
 }
 
-/// What the course must know to continue.
+/// What the sequencer must know to continue.
 #[derive(Debug, Clone)]
-pub(crate) enum Question {
+pub(crate) enum Lookup {
     /// The result of `hashFiles` for these patterns.
     Hash(Vec<String>),
     Action(Wanted),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Did {
-    Native(NativeDone),
-    Docker(DockerDone),
+pub(crate) enum NodeStepOutput {
+    Native(BuiltinOutput),
+    Docker(ContainerStepOutput),
 }
 
-impl Noted {
+impl JournalEntry {
     pub(crate) fn encode(&self) -> Vec<u8> {
         // Cannot fail: every field can be encoded.
         codec::encode(self).unwrap_or_default()
@@ -72,72 +72,71 @@ impl Noted {
 }
 
 /// The state of an attempt's steps.
-pub(crate) struct Lead {
+pub(crate) struct StepDriver {
     /// Progress to report to the cluster.
-    pub(crate) told: Told,
+    pub(crate) progress: AttemptProgress,
     /// How the job ended. None until all steps are done.
     pub(crate) end: Option<End>,
-    /// Step summaries.
     pub(crate) summaries: Vec<(u16, Vec<u8>)>,
     /// Loose files that actions have uploaded. Packed artifacts are in the replicated state.
     pub(crate) uploaded: Vec<Artifact>,
-    course: Course,
+    sequencer: Course,
     limit_ms: u64,
     /// The current order.
     order: Option<Order>,
     /// Whether the init has started the current order.
     started: bool,
     /// The result of the current order, if the node ran it.
-    answer: Option<(u32, Result<Did, String>)>,
+    node_result: Option<(u32, Result<NodeStepOutput, String>)>,
     /// Number of the last order given to the init.
-    given: u32,
+    last_sent_order: u32,
     /// Whether the init ends without a further order.
-    ends: bool,
+    init_will_exit: bool,
     stopping: bool,
-    written: [Vec<u8>; 5],
-    /// Results of `hashFiles` that the course needs to continue.
+    command_files: [Vec<u8>; 5],
+    /// Results of `hashFiles` that the sequencer needs to continue.
     hashes: Hashes,
-    asked: Option<Question>,
+    pending_lookup: Option<Lookup>,
     /// Time of the last frame.
-    at: Timestamp,
+    last_frame_at: Timestamp,
     /// The background step that the last frame was about, and when that really happened.
     joined: Option<(u16, Timestamp)>,
     /// Total paused time up to the last frame.
     paused_ms: u64,
-    /// What was told does not fit to what was ordered.
+    /// Set if the init's reports do not match the orders, or the journal cannot be read.
     mismatch: Option<String>,
 }
 
-impl Lead {
+impl StepDriver {
     /// State of a job that has not started.
-    pub(crate) fn new(given: Given) -> Self {
-        let steps = vec![UNTOUCHED; given.spec.steps.len()];
-        let limit_ms = u64::from(given.spec.timeout_seconds) * 1000;
+    pub(crate) fn new(inputs: Given) -> Self {
+        let steps = vec![NOT_STARTED; inputs.spec.steps.len()];
+        let limit_ms = u64::from(inputs.spec.timeout_seconds) * 1000;
         Self {
-            told: Told { steps, ..Told::default() },
+            progress: AttemptProgress { steps, ..AttemptProgress::default() },
             end: None,
             summaries: Vec::new(),
             uploaded: Vec::new(),
-            course: Course::new(given),
+            sequencer: Course::new(inputs),
             limit_ms,
             order: None,
             started: false,
-            answer: None,
-            given: 0,
-            ends: false,
+            node_result: None,
+            last_sent_order: 0,
+            init_will_exit: false,
             stopping: false,
-            written: Default::default(),
+            command_files: Default::default(),
             hashes: Hashes::new(),
-            asked: None,
-            at: Timestamp(0),
+            pending_lookup: None,
+            last_frame_at: Timestamp(0),
             joined: None,
             paused_ms: 0,
             mismatch: None,
         }
     }
 
-    pub(crate) fn asked(&self) -> Option<&Question> {
-        self.asked.as_ref()
+    pub(crate) fn pending_lookup(&self) -> Option<&Lookup> {
+        self.pending_lookup.as_ref()
     }
 
     /// Whether the job is cancelled or out of time, and the next orders take that into account.
@@ -146,43 +145,44 @@ impl Lead {
     }
 
     pub(crate) fn annotations(&self) -> Vec<Annotation> {
-        self.course.annotations().to_vec()
+        self.sequencer.annotations().to_vec()
     }
 
-    pub(crate) fn take(&mut self, event: Event) {
+    pub(crate) fn apply_event(&mut self, event: Event) {
         match event {
-            Event::Heard(command) => self.course.hear(command),
-            Event::Noted(bytes) => match Noted::decode(&bytes) {
-                Some(Noted::Answer(number, did)) => self.answer = Some((number, did)),
-                Some(Noted::Paused(ms)) => self.paused_ms = ms,
-                Some(Noted::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
-                Some(Noted::Action(step, found)) => self.course.read(step, found),
+            Event::Heard(command) => self.sequencer.hear(command),
+            Event::Noted(bytes) => match JournalEntry::decode(&bytes) {
+                Some(JournalEntry::NodeStep(number, output)) => self.node_result = Some((number, output)),
+                Some(JournalEntry::Paused(ms)) => self.paused_ms = ms,
+                Some(JournalEntry::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
+                Some(JournalEntry::Action(step, found)) => self.sequencer.read(step, found),
                 None => {
                     let why = "the journal was written by a later release of this node and cannot be read";
                     self.mismatch.get_or_insert_with(|| why.to_owned());
                 }
             },
-            Event::Told(frame) => self.frame(frame),
+            Event::Told(frame) => self.apply_frame(frame),
         }
     }
 
-    fn frame(&mut self, frame: wire::Frame) {
+    fn apply_frame(&mut self, frame: wire::Frame) {
         let joined = self.order.as_ref().filter(|order| matches!(order.mode, Mode::Join { .. }));
         self.joined = joined.map(|order| (order.step, Timestamp(frame.at_ms)));
-        self.at = Timestamp(frame.at_ms.max(if joined.is_some() { self.at.0 } else { 0 }));
-        self.course.at(self.at.0.saturating_sub(self.paused_ms));
+        self.last_frame_at =
+            Timestamp(frame.at_ms.max(if joined.is_some() { self.last_frame_at.0 } else { 0 }));
+        self.sequencer.at(self.last_frame_at.0.saturating_sub(self.paused_ms));
         match frame.kind {
             FrameKind::Stdout(_) | FrameKind::Stderr(_) => {}
             FrameKind::OrderStarted { order } => {
                 if self.order.as_ref().is_some_and(|open| open.number == order) {
-                    self.look_astray(frame.step);
+                    self.check_expected_step(frame.step);
                     self.started = true;
-                    self.written = Default::default();
-                    self.course.started(order);
+                    self.command_files = Default::default();
+                    self.sequencer.started(order);
                 }
             }
             FrameKind::File { file, bytes } => {
-                if let Some(written) = self.written.get_mut(usize::from(file)) {
+                if let Some(written) = self.command_files.get_mut(usize::from(file)) {
                     written.extend(bytes);
                 }
             }
@@ -193,26 +193,26 @@ impl Lead {
                     }
                     _ => (Outcome::Cancelled, "cancelled".to_owned()),
                 };
-                self.course.stop(outcome, &why);
+                self.sequencer.stop(outcome, &why);
                 self.stopping = true;
             }
             FrameKind::OrderOver { order, exit_code, signal, outcome, bad_files } => {
                 let Some(open) = self.order.take_if(|open| open.number == order) else { return };
-                self.ends = open.last && outcome != wire::Outcome::Skipped;
-                let over = self.over(&open, exit_code, signal, outcome_of(outcome), bad_files);
+                self.init_will_exit = open.last && outcome != wire::Outcome::Skipped;
+                let over = self.order_result(&open, exit_code, signal, outcome_from_wire(outcome), bad_files);
                 self.started = false;
-                self.course.over(order, over);
+                self.sequencer.over(order, over);
             }
         }
     }
 
     /// Detects that another step has started than the current order's. That happens if the job's input, such
     /// as a secret, changed while the node was restarted.
-    fn look_astray(&mut self, told: u16) {
-        if let Some(open) = self.order.as_ref().filter(|open| open.step != told) {
-            let (told, ordered) = (told + 1, open.step + 1);
+    fn check_expected_step(&mut self, reported: u16) {
+        if let Some(open) = self.order.as_ref().filter(|open| open.step != reported) {
+            let (reported, ordered) = (reported + 1, open.step + 1);
             self.mismatch.get_or_insert(format!(
-                "step {told} ran where step {ordered} was expected: the job's secrets or other inputs have changed since it started"
+                "step {reported} ran where step {ordered} was expected: the job's secrets or other inputs have changed since it started"
             ));
         }
     }
@@ -222,7 +222,7 @@ impl Lead {
         self.mismatch.as_deref()
     }
 
-    fn over(
+    fn order_result(
         &mut self,
         order: &Order,
         exit_code: Option<i32>,
@@ -230,14 +230,14 @@ impl Lead {
         mut outcome: Outcome,
         mut bad_files: u8,
     ) -> Over {
-        let mut written = std::mem::take(&mut self.written);
+        let mut written = std::mem::take(&mut self.command_files);
         let mut answer = Answer::default();
         if !matches!(order.what, What::Run { .. }) {
             // The job's own report about a step that the node ran does not count.
             (written, bad_files) = Default::default();
-            let answered = self.answer.take().filter(|(number, _)| *number == order.number);
-            match answered.map(|(_, did)| did) {
-                Some(Ok(Did::Native(done))) => {
+            let answered = self.node_result.take().filter(|(number, _)| *number == order.number);
+            match answered.map(|(_, output)| output) {
+                Some(Ok(NodeStepOutput::Native(done))) => {
                     answer.outputs = done.outputs.into_iter().collect();
                     answer.post = done.post.map(|p| Post { on_success: p.on_success, state: p.state });
                     // An artifact replaces an earlier one of the same name as a whole.
@@ -245,7 +245,7 @@ impl Lead {
                     self.uploaded.retain(|old| !replaced(old));
                     self.uploaded.extend(done.artifacts);
                 }
-                Some(Ok(Did::Docker(done))) => (written, bad_files) = (done.files, done.bad_files),
+                Some(Ok(NodeStepOutput::Docker(done))) => (written, bad_files) = (done.files, done.bad_files),
                 Some(Err(why)) => answer.why = Some(why),
                 None if outcome == Outcome::Succeeded => outcome = Outcome::Failed,
                 None => {}
@@ -270,13 +270,13 @@ impl Lead {
                 None | Some(Next::Wait | Next::Read(_)) => {}
                 Some(Next::Order(order)) => (self.order, self.started) = (Some(order), false),
                 Some(Next::Done(mut end)) => {
-                    end.reason = end.reason.chars().take(MAX_REASON).collect();
+                    end.reason = end.reason.chars().take(MAX_REASON_CHARS).collect();
                     self.end = Some(end);
                 }
             }
         }
-        let notes = self.course.notes();
-        notes.into_iter().map(|note| (self.time_of(&note), self.note(note))).collect()
+        let notes = self.sequencer.notes();
+        notes.into_iter().map(|note| (self.time_of(&note), self.apply_note(note))).collect()
     }
 
     fn time_of(&self, note: &Note) -> Timestamp {
@@ -284,56 +284,57 @@ impl Lead {
             (Note::Started { step } | Note::Finished { step, .. }, Some((joined, at))) if *step == joined => {
                 at
             }
-            _ => self.at,
+            _ => self.last_frame_at,
         }
     }
 
     /// The next order, or None while a `hashFiles` result is missing.
     fn next(&mut self) -> Option<Next> {
-        let files = Files { known: &self.hashes, asked: RefCell::default() };
+        let files = KnownHashes { known: &self.hashes, pending_lookup: RefCell::default() };
         // Work on a copy, because a missing result means that nothing has happened yet.
-        let mut course = self.course.clone();
-        let next = course.next(&files);
-        self.asked = files.asked.into_inner().map(Question::Hash);
-        if self.asked.is_some() {
+        let mut sequencer = self.sequencer.clone();
+        let next = sequencer.next(&files);
+        self.pending_lookup = files.pending_lookup.into_inner().map(Lookup::Hash);
+        if self.pending_lookup.is_some() {
             return None;
         }
-        self.course = course;
+        self.sequencer = sequencer;
         match &next {
             // The step's condition is evaluated again with the answer.
-            Next::Read(wanted) => self.asked = Some(Question::Action(wanted.clone())),
+            Next::Read(wanted) => self.pending_lookup = Some(Lookup::Action(wanted.clone())),
             _ => self.hashes.clear(),
         }
         Some(next)
     }
 
     /// Applies a note to the steps' results. Returns the note, or a message in its place.
-    fn note(&mut self, note: Note) -> Note {
+    fn apply_note(&mut self, note: Note) -> Note {
         let at = self.time_of(&note);
         match &note {
             Note::Said { .. } | Note::Script { .. } => {}
             Note::Named { step, name } => {
-                if let Some(result) = self.told.steps.get_mut(usize::from(*step)) {
-                    result.name = name.lines().next().unwrap_or_default().chars().take(MAX_NAME).collect();
+                if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
+                    result.name =
+                        name.lines().next().unwrap_or_default().chars().take(MAX_NAME_CHARS).collect();
                 }
             }
             Note::Started { step } | Note::Detached { step } => {
-                if let Some(result) = self.told.steps.get_mut(usize::from(*step)) {
+                if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
                     result.started_at = at;
                 }
             }
             Note::Finished { step, exit_code, signal, outcome } => {
-                if let Some(result) = self.told.steps.get_mut(usize::from(*step)) {
+                if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
                     (result.exit_code, result.signal) = (*exit_code, *signal);
                     (result.outcome, result.finished_at) = (Some(*outcome), at);
                 }
             }
             Note::Summary { step, text } => {
                 let bytes: usize = self.summaries.iter().map(|(_, text)| text.len()).sum();
-                if bytes + text.len() > MAX_SUMMARIES {
+                if bytes + text.len() > MAX_SUMMARY_BYTES {
                     let words = format!(
                         "its summary is dropped: the summaries of the job exceed {} MiB in total",
-                        MAX_SUMMARIES >> 20
+                        MAX_SUMMARY_BYTES >> 20
                     );
                     return Note::Said { step: *step, words };
                 }
@@ -347,55 +348,55 @@ impl Lead {
     }
 
     /// Removes a computed name that must not be shown. The step then has the name in its specification.
-    pub(crate) fn unnamed(&mut self, step: u16) {
-        if let Some(result) = self.told.steps.get_mut(usize::from(step)) {
+    pub(crate) fn clear_name(&mut self, step: u16) {
+        if let Some(result) = self.progress.steps.get_mut(usize::from(step)) {
             result.name.clear();
         }
     }
 
     /// The number and content of the next order for the init. Marks it as given.
-    pub(crate) fn give(&mut self, expressions: bool) -> Option<(u32, wire::Order)> {
+    pub(crate) fn take_next_order(&mut self, expressions: bool) -> Option<(u32, wire::Order)> {
         let (number, order) = match (&self.order, &self.end) {
             (Some(order), _) if !self.started => (order.number, to_wire(order, expressions)),
-            (None, Some(end)) if !self.ends => {
+            (None, Some(end)) if !self.init_will_exit => {
                 let work = wire::Work::Finish { success: end.outcome == Outcome::Succeeded };
                 (u32::MAX, wire::Order { step: 0, stopping: true, timeout_ms: 0, work })
             }
             _ => return None,
         };
         let number = if number == u32::MAX { self.finish_number() } else { number };
-        if self.given >= number {
+        if self.last_sent_order >= number {
             return None;
         }
-        self.given = number;
+        self.last_sent_order = number;
         Some((number, order))
     }
 
     fn finish_number(&self) -> u32 {
-        self.course.count() + 1
+        self.sequencer.count() + 1
     }
 
     /// The current order, if the node must run it itself.
-    pub(crate) fn wanted(&self) -> Option<&Order> {
+    pub(crate) fn node_order(&self) -> Option<&Order> {
         let order = self.order.as_ref().filter(|_| self.started)?;
         (!matches!(order.what, What::Run { .. })).then_some(order)
     }
 
     /// The result of that order, once it is known.
-    pub(crate) fn answered(&self) -> Option<(u32, i32)> {
-        let order = self.wanted()?;
-        let (number, did) = self.answer.as_ref().filter(|(number, _)| *number == order.number)?;
-        let code = match did {
-            Ok(Did::Docker(done)) => done.exit_code,
-            Ok(Did::Native(_)) => 0,
+    pub(crate) fn node_exit_code(&self) -> Option<(u32, i32)> {
+        let order = self.node_order()?;
+        let (number, output) = self.node_result.as_ref().filter(|(number, _)| *number == order.number)?;
+        let code = match output {
+            Ok(NodeStepOutput::Docker(done)) => done.exit_code,
+            Ok(NodeStepOutput::Native(_)) => 0,
             Err(_) => 1,
         };
         Some((*number, code))
     }
 
     /// The results of all steps at the end of the job. A step that was still running gets the job's outcome.
-    pub(crate) fn closed(&mut self, outcome: Outcome, at: Timestamp) -> Vec<StepResult> {
-        let mut steps = std::mem::take(&mut self.told.steps);
+    pub(crate) fn close_steps(&mut self, outcome: Outcome, at: Timestamp) -> Vec<StepResult> {
+        let mut steps = std::mem::take(&mut self.progress.steps);
         for step in &mut steps {
             if step.outcome.is_none() {
                 let began = step.started_at != Timestamp(0);
@@ -411,12 +412,12 @@ impl Lead {
 type Hashes = Vec<(Vec<String>, Result<String, String>)>;
 
 /// Answers `hashFiles` from known results, and remembers the first question without an answer.
-struct Files<'a> {
+struct KnownHashes<'a> {
     known: &'a Hashes,
-    asked: RefCell<Option<Vec<String>>>,
+    pending_lookup: RefCell<Option<Vec<String>>>,
 }
 
-impl Environment for Files<'_> {
+impl Environment for KnownHashes<'_> {
     fn status(&self, _: Status, _: &[Value]) -> Result<bool, String> {
         Err("status functions can only be used in `if`".to_owned())
     }
@@ -424,7 +425,7 @@ impl Environment for Files<'_> {
     fn hash_files(&self, patterns: &[String]) -> Result<String, String> {
         let known = self.known.iter().find(|(of, _)| of == patterns);
         known.map(|(_, hash)| hash.clone()).unwrap_or_else(|| {
-            self.asked.borrow_mut().get_or_insert_with(|| patterns.to_vec());
+            self.pending_lookup.borrow_mut().get_or_insert_with(|| patterns.to_vec());
             Err("not known yet".to_owned())
         })
     }
@@ -450,7 +451,7 @@ fn to_wire(order: &Order, files: bool) -> wire::Order {
     wire::Order { step: order.step, stopping: order.stopping, timeout_ms: order.timeout_ms, work }
 }
 
-fn outcome_of(outcome: wire::Outcome) -> Outcome {
+fn outcome_from_wire(outcome: wire::Outcome) -> Outcome {
     match outcome {
         wire::Outcome::Succeeded => Outcome::Succeeded,
         wire::Outcome::Failed => Outcome::Failed,

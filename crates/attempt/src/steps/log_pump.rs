@@ -1,4 +1,4 @@
-//! Writes the log of a running attempt from its spool, and passes its events to the [`Lead`].
+//! Writes the log of a running attempt from its spool, and passes its events to the [`StepDriver`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,57 +11,57 @@ use storage::logs::{Content, Error, Event, Listening, LogStore, SpoolCopier, Str
 use tokio::sync::watch;
 use workflow::steps::Note;
 
-use super::driver::{Lead, Noted};
-use crate::work::Told;
+use super::driver::{JournalEntry, StepDriver};
+use crate::work::AttemptProgress;
 
 /// The only writer of an attempt's log. The log can be sealed once it is dropped.
-pub(crate) struct Tap {
+pub(crate) struct LogPump {
     attempt: AttemptId,
     logs: LogStore,
     // None only during a blocking call, or after one panicked.
-    inner: Option<Box<Inner>>,
-    progress: watch::Sender<Told>,
+    state: Option<Box<PumpState>>,
+    progress: watch::Sender<AttemptProgress>,
     paused: Option<Option<Timestamp>>,
     expressions: bool,
 }
 
 /// The log and the state of the steps. They change together, so that a note about a step comes after the
 /// step's output.
-struct Inner {
+struct PumpState {
     copier: SpoolCopier,
-    lead: Lead,
+    driver: StepDriver,
     /// Number of notes about steps that the log has.
-    said: usize,
+    logged_notes: usize,
     /// Whether the events are those from before a restart.
     is_replaying: bool,
 }
 
-/// Results of an attempt.
-pub(crate) struct Left {
+/// What a closed log adds to the attempt's result.
+pub(crate) struct LogSummary {
     pub(crate) steps: Vec<StepResult>,
     pub(crate) log_bytes: u64,
     pub(crate) annotations: Vec<Annotation>,
 }
 
-impl Drop for Tap {
+impl Drop for LogPump {
     fn drop(&mut self) {
         self.logs.end(self.attempt);
     }
 }
 
-impl Inner {
+impl PumpState {
     /// Handles events in order, and checks after each one what comes next.
-    fn take(&mut self, events: Vec<Event>) -> Result<(), Error> {
+    fn apply_events(&mut self, events: Vec<Event>) -> Result<(), Error> {
         for event in events {
             // These events alone cannot change what comes next: a part of a file, a command, or stored data
-            // that the lead did not ask for.
-            let looks = match &event {
+            // that the driver did not ask for.
+            let may_advance = match &event {
                 Event::Told(frame) => !matches!(frame.kind, wire::FrameKind::File { .. }),
-                Event::Noted(_) => self.lead.asked().is_some(),
+                Event::Noted(_) => self.driver.pending_lookup().is_some(),
                 Event::Heard(_) => false,
             };
-            self.lead.take(event);
-            if looks {
+            self.driver.apply_event(event);
+            if may_advance {
                 self.advance()?;
             }
         }
@@ -69,12 +69,12 @@ impl Inner {
     }
 
     fn advance(&mut self) -> Result<(), Error> {
-        let notes = self.lead.advance();
+        let notes = self.driver.advance();
         for (_, note) in &notes {
             if let Note::Named { step, name } = note
                 && self.copier.masked(name) != *name
             {
-                self.lead.unnamed(*step);
+                self.driver.clear_name(*step);
             }
         }
         let (mut words, mut last_step) = (String::new(), 0);
@@ -83,7 +83,7 @@ impl Inner {
                 Note::Summary { .. } | Note::Named { .. } | Note::Detached { .. } => continue,
                 Note::Script { step, text } => {
                     if !self.is_replaying {
-                        // Masked before it gets its margin, because a secret may span lines.
+                        // Masked before it is indented, because a secret may span lines.
                         let lines = self.copier.masked(text.trim_end());
                         let shown: String = lines.lines().flat_map(|line| ["  $ ", line, "\n"]).collect();
                         self.copier.say(at, step, &shown, None)?;
@@ -103,10 +103,10 @@ impl Inner {
             // A message is written with the note that follows it. If the log already has the note, it has the
             // message too.
             let Some(content) = content else { continue };
-            if self.said == self.copier.notes() {
+            if self.logged_notes == self.copier.notes() {
                 self.copier.say(at, step, &words, Some(content))?;
             }
-            self.said += 1;
+            self.logged_notes += 1;
             words.clear();
         }
         if !words.is_empty() && !self.is_replaying {
@@ -116,166 +116,173 @@ impl Inner {
     }
 }
 
-impl Inner {
+impl PumpState {
     /// Annotations with secrets masked, because people see them.
     fn annotations(&self) -> Vec<Annotation> {
-        let mut all = self.lead.annotations();
+        let mut all = self.driver.annotations();
         all.iter_mut().for_each(|one| one.message = self.copier.masked(&one.message));
         all
     }
 }
 
-impl Tap {
+impl LogPump {
     /// Opens the log where an earlier process left it, and restores the state of the steps.
     pub(crate) async fn open(
         logs: &LogStore,
         attempt: AttemptId,
         spool: &Path,
-        lead: Lead,
+        driver: StepDriver,
         events: usize,
         listening: Option<Listening>,
-        progress: watch::Sender<Told>,
+        progress: watch::Sender<AttemptProgress>,
     ) -> Result<Self, Error> {
         let (store, spool, expressions) = (logs.clone(), spool.to_owned(), listening.is_some());
-        let inner = blocking(move || {
-            let mut seen = Vec::new();
-            let copier =
-                store.copier(attempt, &spool, events, listening.as_ref(), &mut |event| seen.push(event))?;
-            let mut inner = Box::new(Inner { copier, lead, said: 0, is_replaying: !seen.is_empty() });
-            inner.advance()?;
-            inner.take(seen)?;
-            inner.is_replaying = false;
+        let state = blocking(move || {
+            let mut replayed = Vec::new();
+            let copier = store
+                .copier(attempt, &spool, events, listening.as_ref(), &mut |event| replayed.push(event))?;
+            let mut state =
+                Box::new(PumpState { copier, driver, logged_notes: 0, is_replaying: !replayed.is_empty() });
+            state.advance()?;
+            state.apply_events(replayed)?;
+            state.is_replaying = false;
             // Check this only here. Later, a mismatch can only come from data that the job itself wrote into
             // its spool.
-            match inner.lead.mismatch() {
-                Some(why) => Err(panicked(why.to_owned())),
-                None => Ok(inner),
+            match state.driver.mismatch() {
+                Some(why) => Err(write_error(why.to_owned())),
+                None => Ok(state),
             }
         })
         .await?;
-        progress.send_replace(inner.lead.told.clone());
-        let paused = inner.lead.told.paused;
-        Ok(Self { attempt, logs: logs.clone(), inner: Some(inner), progress, paused, expressions })
+        progress.send_replace(state.driver.progress.clone());
+        let paused = state.driver.progress.paused;
+        Ok(Self { attempt, logs: logs.clone(), state: Some(state), progress, paused, expressions })
     }
 
     /// Copies new data, up to one MiB. Returns false if there was none.
     pub(crate) async fn pump(&mut self) -> Result<bool, Error> {
         let progressed = self
-            .with(|inner| {
-                let pumped = inner.copier.pump()?;
-                inner.take(pumped.events)?;
+            .with_state(|state| {
+                let pumped = state.copier.pump()?;
+                state.apply_events(pumped.events)?;
                 Ok(pumped.progressed)
             })
             .await?;
-        self.tell();
+        self.publish_progress();
         Ok(progressed)
     }
 
-    fn tell(&mut self) {
-        let Some(inner) = &mut self.inner else { return };
-        inner.lead.told.paused = self.paused;
-        let told = &inner.lead.told;
+    fn publish_progress(&mut self) {
+        let Some(state) = &mut self.state else { return };
+        state.driver.progress.paused = self.paused;
+        let progress = &state.driver.progress;
         self.progress.send_if_modified(|last| {
-            let news = last != told;
-            if news {
-                last.clone_from(told);
+            let has_changed = last != progress;
+            if has_changed {
+                last.clone_from(progress);
             }
-            news
+            has_changed
         });
     }
 
     /// Records since when the container is paused. None if it runs.
-    pub(crate) fn stands_still(&mut self, since: Option<Timestamp>) {
+    pub(crate) fn set_paused_since(&mut self, since: Option<Timestamp>) {
         self.paused = Some(since);
-        self.tell();
+        self.publish_progress();
     }
 
     /// The next order for the init. Returned only once.
-    pub(crate) fn give(&mut self) -> Option<(u32, wire::Order)> {
+    pub(crate) fn take_next_order(&mut self) -> Option<(u32, wire::Order)> {
         let expressions = self.expressions;
-        self.inner.as_mut()?.lead.give(expressions)
+        self.state.as_mut()?.driver.take_next_order(expressions)
     }
 
     /// The state of the steps. None after a write panicked.
-    pub(crate) fn lead(&self) -> Option<&Lead> {
-        self.inner.as_ref().map(|inner| &inner.lead)
+    pub(crate) fn driver(&self) -> Option<&StepDriver> {
+        self.state.as_ref().map(|state| &state.driver)
     }
 
-    /// Step summaries.
-    pub(crate) fn summaries(&mut self) -> Vec<(u16, Vec<u8>)> {
-        self.inner.as_mut().map(|inner| std::mem::take(&mut inner.lead.summaries)).unwrap_or_default()
+    pub(crate) fn take_summaries(&mut self) -> Vec<(u16, Vec<u8>)> {
+        self.state.as_mut().map(|state| std::mem::take(&mut state.driver.summaries)).unwrap_or_default()
     }
 
     /// Stores what the node did, also for a restart.
-    pub(crate) async fn note(&mut self, noted: Noted) -> Result<(), Error> {
-        self.with(move |inner| {
-            let bytes = noted.encode();
-            inner.copier.keep(bytes.clone())?;
-            inner.take(vec![Event::Noted(bytes)])
+    pub(crate) async fn record(&mut self, entry: JournalEntry) -> Result<(), Error> {
+        self.with_state(move |state| {
+            let bytes = entry.encode();
+            state.copier.keep(bytes.clone())?;
+            state.apply_events(vec![Event::Noted(bytes)])
         })
         .await
     }
 
     /// Writes a message of the node into the log.
-    pub(crate) async fn say(&mut self, step: u16, words: &str) {
+    pub(crate) async fn write_message(&mut self, step: u16, words: &str) {
         let line: Arc<str> = format!("troupe: {words}\n").into();
-        if let Err(error) = self.with(move |inner| inner.copier.say(clock::now(), step, &line, None)).await {
+        if let Err(error) =
+            self.with_state(move |state| state.copier.say(clock::now(), step, &line, None)).await
+        {
             tracing::warn!(attempt = %self.attempt, %error, "cannot write to the log of an attempt");
         }
     }
 
     /// Writes output of a step that the node itself runs.
-    pub(crate) async fn output(&mut self, step: u16, stream: Stream, bytes: Vec<u8>) -> Result<(), Error> {
-        self.with(move |inner| {
-            let heard = inner.copier.output(clock::now(), step, stream, bytes)?;
-            inner.take(heard)
+    pub(crate) async fn write_output(
+        &mut self,
+        step: u16,
+        stream: Stream,
+        bytes: Vec<u8>,
+    ) -> Result<(), Error> {
+        self.with_state(move |state| {
+            let events = state.copier.output(clock::now(), step, stream, bytes)?;
+            state.apply_events(events)
         })
         .await
     }
 
     /// Replaces secrets in a text by `***`.
     pub(crate) fn masked(&self, words: &str) -> String {
-        self.inner.as_ref().map_or_else(|| words.to_owned(), |inner| inner.copier.masked(words))
+        self.state.as_ref().map_or_else(|| words.to_owned(), |state| state.copier.masked(words))
     }
 
     /// Copies the rest, syncs it to disk, and ends the log.
-    pub(crate) async fn close(mut self, outcome: Outcome) -> Left {
-        if let Err(error) = self.with(|inner| inner.copier.sync()).await {
+    pub(crate) async fn close(mut self, outcome: Outcome) -> LogSummary {
+        if let Err(error) = self.with_state(|state| state.copier.sync()).await {
             tracing::warn!(attempt = %self.attempt, %error, "cannot sync the log of an attempt; a power failure could damage it");
         }
-        let Some(mut inner) = self.inner.take() else {
-            return Left { steps: Vec::new(), log_bytes: 0, annotations: Vec::new() };
+        let Some(mut state) = self.state.take() else {
+            return LogSummary { steps: Vec::new(), log_bytes: 0, annotations: Vec::new() };
         };
-        Left {
-            steps: inner.lead.closed(outcome, clock::now()),
-            log_bytes: inner.copier.output_bytes(),
-            annotations: inner.annotations(),
+        LogSummary {
+            steps: state.driver.close_steps(outcome, clock::now()),
+            log_bytes: state.copier.output_bytes(),
+            annotations: state.annotations(),
         }
     }
 
-    async fn with<T: Send + 'static>(
+    async fn with_state<T: Send + 'static>(
         &mut self,
-        work: impl FnOnce(&mut Inner) -> Result<T, Error> + Send + 'static,
+        work: impl FnOnce(&mut PumpState) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let Some(mut inner) = self.inner.take() else {
-            return Err(panicked("an earlier write panicked"));
+        let Some(mut state) = self.state.take() else {
+            return Err(write_error("an earlier write panicked"));
         };
-        let (inner, done) = blocking(move || {
-            let done = work(&mut inner);
-            Ok((inner, done))
+        let (state, done) = blocking(move || {
+            let done = work(&mut state);
+            Ok((state, done))
         })
         .await?;
-        self.inner = Some(inner);
+        self.state = Some(state);
         done
     }
 }
 
-fn panicked(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+fn write_error(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     Error::Io { path: "log".into(), action: "write", source: std::io::Error::other(why) }
 }
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    spawn_blocking(work).await.unwrap_or_else(|join| Err(panicked(join)))
+    spawn_blocking(work).await.unwrap_or_else(|join| Err(write_error(join)))
 }

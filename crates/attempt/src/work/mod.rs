@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use start::Start;
+pub use start::StartRequest;
 
 /// One attempt to run.
 pub struct Task {
@@ -18,8 +18,8 @@ pub struct Task {
     pub slot: u16,
     /// Whether the attempt started before this node restarted.
     pub adopted: bool,
-    /// To be asked before the attempt starts.
-    pub start: Start,
+    /// Must be confirmed by the cluster before the attempt starts.
+    pub start: StartRequest,
     /// The attempt must stop at this time. Updated when the lease is renewed. None if it may not run.
     pub lease: watch::Receiver<Option<Instant>>,
     /// Whether the attempt must be paused, because its run is.
@@ -29,12 +29,12 @@ pub struct Task {
     /// Cancelled when the attempt must end at once, because its job may soon run on another node.
     pub kill: CancellationToken,
     /// Receives the attempt's progress.
-    pub progress: watch::Sender<Told>,
+    pub progress: watch::Sender<AttemptProgress>,
 }
 
 /// The progress of a running attempt.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct AttemptProgress {
     /// The steps so far.
     pub steps: Vec<StepResult>,
     /// When the attempt was paused: `Some(None)` if it is not paused, None if that is not known yet.
@@ -43,7 +43,7 @@ pub struct Told {
 
 /// How an attempt ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finished {
+pub struct AttemptResult {
     pub outcome: Outcome,
     /// Why the attempt did not succeed. Empty if it did.
     pub reason: String,
@@ -56,10 +56,10 @@ pub struct Finished {
     pub annotations: Vec<Annotation>,
 }
 
-impl Finished {
+impl AttemptResult {
     /// An end with an outcome and a reason, and nothing else.
     #[must_use]
-    pub fn bare(outcome: Outcome, reason: impl Into<String>) -> Self {
+    pub fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
         Self {
             outcome,
             reason: reason.into(),
@@ -90,10 +90,11 @@ pub struct SurvivorsError {
 
 pub trait Work: Send + Sync + 'static {
     /// Runs an attempt from its preparation to its end. A failure of any kind is an end with a reason.
-    fn run(&self, task: Task) -> BoxFuture<'static, Finished>;
+    fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult>;
     /// Lists what attempts have left on this node, each attempt once.
     fn survivors(&self) -> BoxFuture<'_, Result<Vec<Survivor>, SurvivorsError>>;
-    /// Removes everything that an attempt used, except its log. Its files may be deleted later, by [`Work::free_space`].
+    /// Removes everything that an attempt used, except its log. Its files may be deleted later, by
+    /// [`Work::free_space`].
     fn clean(&self, attempt: AttemptId, fence: Fence) -> BoxFuture<'_, ()>;
     /// Removes what belongs to no attempt and is no longer needed: networks of slots from number `slots`
     /// upwards, and mirrors and volumes of removed repositories. Call it only when the local state is recent.

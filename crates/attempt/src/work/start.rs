@@ -7,27 +7,27 @@ use domain::{AttemptId, AttemptReport, Fence, NodeId, Progress};
 use expansion::clock;
 use raft_store::replica::SharedReplica;
 
-use crate::report::{Reported, report};
+use crate::report::{ReportOutcome, report};
 
-/// The permission to start an attempt, which the work must ask for.
-pub struct Start {
+/// Asks the cluster for permission to start an attempt.
+pub struct StartRequest {
     pub replica: SharedReplica,
     pub node: NodeId,
     pub attempt: AttemptId,
     pub fence: Fence,
 }
 
-impl Start {
+impl StartRequest {
     /// Waits until the replicated state records the start. The error says why the attempt may not start.
-    pub async fn permitted(&self) -> Result<(), String> {
+    pub async fn confirm(&self) -> Result<(), String> {
         let what = Progress::Started { at: clock::now() };
         let started = AttemptReport { attempt: self.attempt, fence: self.fence, node: self.node, what };
         match report(&self.replica, started).await {
-            Reported::Applied => Ok(()),
-            Reported::Refused(refusal) => Err(format!("cannot start here any more: {refusal}")),
-            Reported::Unacceptable(why) => Err(why),
+            ReportOutcome::Applied => Ok(()),
+            ReportOutcome::Refused(refusal) => Err(format!("cannot start here any more: {refusal}")),
+            ReportOutcome::TooLarge(why) => Err(why),
             // This process is stopping. The attempt continues after the restart.
-            Reported::Stopped => std::future::pending().await,
+            ReportOutcome::Stopped => std::future::pending().await,
         }
     }
 }

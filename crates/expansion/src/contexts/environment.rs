@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use domain::JobSpec;
 
-use super::Facts;
+use super::JobFacts;
 use crate::contexts;
 
 /// A path of the workspace in every job's container.
 pub const WORKSPACE: &str = "/workspace";
 /// Values of the context `github` that are also environment variables. The context has them in lower case.
-const DOCUMENTED: [&str; 27] = [
+const GITHUB_VARIABLES: [&str; 27] = [
     "ACTOR",
     "ACTOR_ID",
     "API_URL",
@@ -45,22 +45,22 @@ const DOCUMENTED: [&str; 27] = [
 /// The environment of a job's container. The workflow file's variables are included only if the job has no
 /// expressions. Otherwise they are set for each step.
 #[must_use]
-pub fn of_job(spec: &JobSpec, facts: Facts<'_>) -> BTreeMap<String, String> {
+pub fn job_environment(spec: &JobSpec, facts: JobFacts<'_>) -> BTreeMap<String, String> {
     let mut environment: BTreeMap<_, _> =
         if spec.expressions { BTreeMap::new() } else { spec.env.iter().cloned().collect() };
     environment.entry("CI".to_owned()).or_insert_with(|| "true".to_owned());
-    environment.extend(self::facts(facts));
+    environment.extend(self::fixed_variables(facts));
     environment
 }
 
 /// The variables that no step can change.
 #[must_use]
-pub fn facts(facts: Facts<'_>) -> BTreeMap<String, String> {
+pub fn fixed_variables(facts: JobFacts<'_>) -> BTreeMap<String, String> {
     let fixed = [("TROUPE", "true"), ("GITHUB_ACTIONS", "true")];
     let mut environment: BTreeMap<_, _> =
         fixed.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let github = contexts::github(&facts);
-    for name in DOCUMENTED {
+    for name in GITHUB_VARIABLES {
         let value = github.get(&name.to_ascii_lowercase()).map(|value| value.as_text().to_string());
         let value = value.unwrap_or_default();
         if !value.is_empty() {
@@ -128,7 +128,7 @@ mod tests {
             ..JobSpec::default()
         };
         let attempt = AttemptId { job: JobId { run: RunId(1), index: 0 }, number: 2 };
-        let facts = Facts {
+        let facts = JobFacts {
             run: &run,
             first: None,
             job: "test",
@@ -140,7 +140,7 @@ mod tests {
             temp: "/troupe/temp",
             debug: false,
         };
-        let found = of_job(&spec, facts);
+        let found = job_environment(&spec, facts);
         for (name, wanted) in [
             ("CI", "no"),
             ("MINE", "1"),
@@ -162,10 +162,10 @@ mod tests {
         assert!(found.values().all(|value| !value.contains("rm -rf")));
         for (full_rerun, wanted) in [(None, RunId(7)), (Some(RunId(8)), RunId(8))] {
             let first = FirstRun { id: RunId(7), number: 3, attempts: 1, full_rerun: full_rerun.into() };
-            let found = of_job(&spec, Facts { first: Some(&first), ..facts });
+            let found = job_environment(&spec, JobFacts { first: Some(&first), ..facts });
             assert_eq!((&found["CI_RUN_ID"], &*found["CI_RUN_ATTEMPT"]), (&wanted.to_string(), "3"));
         }
         let without = JobSpec { env: Vec::new(), ..spec };
-        assert_eq!(of_job(&without, facts).get("CI").map(String::as_str), Some("true"));
+        assert_eq!(job_environment(&without, facts).get("CI").map(String::as_str), Some("true"));
     }
 }

@@ -11,7 +11,7 @@ use workflow::contexts;
 use workflow::expression::{Object, Value};
 use workflow::steps::from_json;
 
-use crate::job_secrets::{JobSecrets, Opened};
+use crate::job_secrets::{JobSecrets, SecretValues};
 
 pub mod environment;
 pub mod needs;
@@ -22,7 +22,7 @@ pub const TOOL_CACHE: &str = "/opt/hostedtoolcache";
 
 /// What the contexts contain besides the job's specification.
 #[derive(Debug, Clone, Copy)]
-pub struct Facts<'a> {
+pub struct JobFacts<'a> {
     pub run: &'a Run,
     /// Set for a rerun.
     pub first: Option<&'a FirstRun>,
@@ -44,7 +44,7 @@ pub struct Facts<'a> {
 }
 
 /// The facts about a run that every node knows from the replicated state.
-pub fn known(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::Facts {
+pub fn run_facts(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::Facts {
     contexts::Facts {
         workflow: run.name.to_string(),
         run_id: run.github_id(id, first),
@@ -52,12 +52,12 @@ pub fn known(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>
         run_attempt: 1 + first.map_or(0, |first| first.attempts),
         path: run.path.to_string(),
         rerun_by: run.rerun_by.as_deref().map(str::to_owned),
-        ..run.repo.zip(repo).map(|(id, repo)| of_repository(id, repo)).unwrap_or_default()
+        ..run.repo.zip(repo).map(|(id, repo)| repository_facts(id, repo)).unwrap_or_default()
     }
 }
 
 /// The facts that follow from a repository's registration.
-pub fn of_repository(id: RepoId, repo: &Repo) -> contexts::Facts {
+pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::Facts {
     let is_own =
         |forge: &Forge| repo.access.status.as_ref().is_some_and(|status| status.forge == forge.as_str());
     // The clone URL of a forge below a path has more parts than its names.
@@ -67,7 +67,7 @@ pub fn of_repository(id: RepoId, repo: &Repo) -> contexts::Facts {
         other_names: in_api.into_iter().chain([repo.name.to_string()]).collect(),
         repository_id: repo.trust.forge_id.unwrap_or(id.numeric()).to_string(),
         owner_id: repo.trust.forge_owner_id.map(|id| id.to_string()).unwrap_or_default(),
-        urls: urls::of(repo),
+        urls: urls::forge_urls(repo),
         ..contexts::Facts::default()
     }
 }
@@ -81,7 +81,7 @@ pub fn cache_access(state: &ClusterState, job: JobId) -> Option<CacheAccess> {
 }
 
 /// The labels of all members.
-pub fn labels(state: &ClusterState) -> BTreeSet<String> {
+pub fn cluster_labels(state: &ClusterState) -> BTreeSet<String> {
     let all = BTreeSet::from_iter(state.nodes.iter().flat_map(|(_, node)| node.labels.iter()));
     all.into_iter().map(str::to_owned).collect()
 }
@@ -90,24 +90,24 @@ pub fn labels(state: &ClusterState) -> BTreeSet<String> {
 ///
 /// # Errors
 /// Says which part of the state cannot be read.
-pub fn of_job(
+pub fn job_contexts(
     state: &ClusterState,
     job: JobId,
-    facts: &Facts<'_>,
+    facts: &JobFacts<'_>,
     secrets: &JobSecrets,
     variables: &Variables,
 ) -> Result<Vec<(String, Value)>, String> {
     let variables: BTreeMap<_, _> = variables.iter().cloned().collect();
     let mut all = vec![("vars".to_owned(), json!(variables))];
-    let mut given = None;
+    let mut passed = None;
     if let Some(own) = state.contexts.get(&job).filter(|own| !own.is_empty()) {
         let mut own: Map<String, Json> = serde_json::from_str(own)
             .map_err(|error| format!("cannot read the contexts of job {job}: {error}"))?;
-        // These two are for the node.
+        // Only the node reads these two, so expressions must not see them.
         own.remove("permissions");
         own.remove(contexts::CACHE_MODE);
         // A called workflow has only the secrets that its caller passed.
-        given = own.remove("secrets");
+        passed = own.remove("secrets");
         all.extend(own);
     }
     let value = |(name, json): (String, Json)| Ok((name, from_json(&json.to_string())?));
@@ -115,18 +115,19 @@ pub fn of_job(
     all.push(("github".to_owned(), Value::Object(with_token(github(facts), secrets).into())));
     all.push(("runner".to_owned(), Value::Object(runner(facts).into())));
     all.push(("needs".to_owned(), needs::context(state, job)?));
-    let of_job = match given {
-        None => context_of(&secrets.all()),
-        Some(given) => {
+    let job_secrets = match passed {
+        None => secrets_context(&secrets.all()),
+        Some(passed) => {
             // The calling job has no environment, so its expressions see only the repository's secrets. The
             // secrets of the called job's own environment take precedence over those that were passed.
-            all.push(("secrets".to_owned(), context_of(&secrets.repository)));
-            let of_caller = given_secrets(&given, &all, object_of(&secrets.environment), 0)?;
+            all.push(("secrets".to_owned(), secrets_context(&secrets.repository)));
+            let from_caller =
+                evaluate_passed_secrets(&passed, &all, secrets_object(&secrets.environment), 0)?;
             all.pop();
-            with_own_token(of_caller, secrets)
+            with_own_token(from_caller, secrets)
         }
     };
-    all.push(("secrets".to_owned(), of_job));
+    all.push(("secrets".to_owned(), job_secrets));
     Ok(all)
 }
 
@@ -148,8 +149,8 @@ fn with_token(github: Object, secrets: &JobSecrets) -> Object {
 
 /// The secrets of a called workflow. As on GitHub, it gets the token even if its caller does not pass it.
 fn with_own_token(secrets: Value, own: &JobSecrets) -> Value {
-    let Value::Object(given) = &secrets else { return secrets };
-    let mut all = (**given).clone();
+    let Value::Object(passed) = &secrets else { return secrets };
+    let mut all = (**passed).clone();
     match own.all().remove(TOKEN) {
         Some(Ok(token)) => all.insert(TOKEN, Value::text(&token)),
         Some(Err(why)) if all.get(TOKEN).is_none() => all.withhold(TOKEN, &why.to_string()),
@@ -158,12 +159,12 @@ fn with_own_token(secrets: Value, own: &JobSecrets) -> Value {
     Value::Object(all.into())
 }
 
-fn context_of(secrets: &Opened) -> Value {
-    Value::Object(object_of(secrets).into())
+fn secrets_context(secrets: &SecretValues) -> Value {
+    Value::Object(secrets_object(secrets).into())
 }
 
 /// A secret that cannot be decrypted fails only the expressions that use it.
-fn object_of(secrets: &Opened) -> Object {
+fn secrets_object(secrets: &SecretValues) -> Object {
     let mut context = Object::default();
     for (name, value) in secrets {
         match value {
@@ -175,29 +176,29 @@ fn object_of(secrets: &Opened) -> Object {
 }
 
 /// Maximum nesting of called workflows.
-const MAX_LEVELS: usize = 10;
-/// For the secrets that one caller passes, in bytes. More than a repository can have.
-const MAX_GIVEN: usize = 8 << 20;
+const MAX_CALL_DEPTH: usize = 10;
+/// Maximum bytes of the secrets that one caller passes. More than a repository can have.
+const MAX_PASSED_BYTES: usize = 8 << 20;
 
-/// Evaluates the secrets that a caller passed to a called workflow, and adds them to `secrets`. `given` maps
+/// Evaluates the secrets that a caller passed to a called workflow, and adds them to `secrets`. `passed` maps
 /// their names to expressions over the caller's contexts, and the empty name to those contexts. If the caller
 /// was itself called, its contexts contain the secrets that it was given. Otherwise it has the repository's
 /// secrets.
-fn given_secrets(
-    given: &Json,
-    around: &[(String, Value)],
+fn evaluate_passed_secrets(
+    passed: &Json,
+    outer_contexts: &[(String, Value)],
     mut secrets: Object,
     level: usize,
 ) -> Result<Value, String> {
-    let Json::Object(given) = given else { return Ok(Value::Object(secrets.into())) };
-    if level > MAX_LEVELS {
+    let Json::Object(passed) = passed else { return Ok(Value::Object(secrets.into())) };
+    if level > MAX_CALL_DEPTH {
         return Err("secrets: too many levels of called workflows".to_owned());
     }
     let mut contexts = Object::default();
-    if let Some(Json::Object(caller)) = given.get("") {
+    if let Some(Json::Object(caller)) = passed.get("") {
         for (name, value) in caller {
             let value = match name.as_str() {
-                "secrets" => given_secrets(value, around, Object::default(), level + 1)?,
+                "secrets" => evaluate_passed_secrets(value, outer_contexts, Object::default(), level + 1)?,
                 _ => from_json(&value.to_string())?,
             };
             contexts.insert(name, value);
@@ -205,17 +206,19 @@ fn given_secrets(
     }
     // Add only those of the called workflow's contexts that are the same for the whole run. `insert` keeps
     // existing names.
-    for (name, value) in around.iter().filter(|(name, _)| matches!(&**name, "github" | "vars" | "secrets")) {
+    for (name, value) in
+        outer_contexts.iter().filter(|(name, _)| matches!(&**name, "github" | "vars" | "secrets"))
+    {
         contexts.insert(name, value.clone());
     }
     let mut bytes = 0;
-    for (name, text) in given.iter().filter(|(name, _)| !name.is_empty()) {
+    for (name, text) in passed.iter().filter(|(name, _)| !name.is_empty()) {
         let secret = workflow::secret(text.as_str().unwrap_or_default(), &contexts);
         bytes += secret.as_ref().map_or_else(String::len, Value::size);
-        if bytes > MAX_GIVEN {
+        if bytes > MAX_PASSED_BYTES {
             return Err(format!(
                 "secrets: those passed to the workflow take more than {} MiB",
-                MAX_GIVEN >> 20
+                MAX_PASSED_BYTES >> 20
             ));
         }
         match secret {
@@ -227,16 +230,16 @@ fn given_secrets(
 }
 
 /// Names and values in the context `secrets`.
-pub fn secrets_of(contexts: &[(String, Value)]) -> Vec<(String, String)> {
+pub fn secret_values(contexts: &[(String, Value)]) -> Vec<(String, String)> {
     let found = contexts.iter().find(|(name, _)| name == "secrets");
     let Some((_, Value::Object(secrets))) = found else { return Vec::new() };
     secrets.iter().map(|(name, value)| (name.to_owned(), value.as_text().to_string())).collect()
 }
 
-pub fn github(facts: &Facts<'_>) -> Object {
+pub fn github(facts: &JobFacts<'_>) -> Object {
     let known = contexts::Facts {
         run_attempt: u32::from(facts.attempt.number) + facts.first.map_or(0, |first| first.attempts),
-        ..known(facts.repo, facts.attempt.job.run, facts.run, facts.first)
+        ..run_facts(facts.repo, facts.attempt.job.run, facts.run, facts.first)
     };
     let mut github = contexts::github(&facts.run.event, &known);
     for (name, value) in
@@ -247,7 +250,7 @@ pub fn github(facts: &Facts<'_>) -> Object {
     github
 }
 
-pub fn runner(facts: &Facts<'_>) -> Object {
+pub fn runner(facts: &JobFacts<'_>) -> Object {
     let mut runner = Object::default();
     let parent = facts.workspace.rsplit_once('/').map_or("", |(parent, _)| parent);
     for (name, value) in [
@@ -280,29 +283,34 @@ fn arch() -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::job_secrets::Unavailable;
+    use crate::job_secrets::SecretError;
     use secrets::Unopened;
 
-    fn secrets(given: Json) -> Result<Vec<(String, String)>, String> {
-        Ok(secrets_of(&[("secrets".to_owned(), of_callee(given)?)]))
+    fn secrets(passed: Json) -> Result<Vec<(String, String)>, String> {
+        Ok(secret_values(&[("secrets".to_owned(), of_callee(passed)?)]))
     }
 
-    fn of_callee(given: Json) -> Result<Value, String> {
+    fn of_callee(passed: Json) -> Result<Value, String> {
         let source = Unopened::UnknownKey;
-        let unavailable = Unavailable::Sealed { name: "GONE".to_owned(), repo: "app".to_owned(), source };
+        let unavailable = SecretError::Sealed { name: "GONE".to_owned(), repo: "app".to_owned(), source };
         let own = [("MINE", Ok("a")), ("KEY", Ok("the repository's")), ("GONE", Err(unavailable))];
         let own = own.map(|(name, value)| (name.to_owned(), value.map(str::to_owned)));
         let inputs = Value::object([("e", Value::text("callee"))]);
-        let around = [("secrets", context_of(&own.into())), ("inputs", inputs)];
-        given_secrets(&given, &around.map(|(name, value)| (name.to_owned(), value)), Object::default(), 0)
+        let outer_contexts = [("secrets", secrets_context(&own.into())), ("inputs", inputs)];
+        evaluate_passed_secrets(
+            &passed,
+            &outer_contexts.map(|(name, value)| (name.to_owned(), value)),
+            Object::default(),
+            0,
+        )
     }
 
     #[test]
     fn passed_secrets_cannot_multiply_a_long_text() {
-        let mut given = json!({ "": { "inputs": { "e": "x".repeat(50_000) } } });
-        (0..200).for_each(|n| given[format!("S{n}")] = json!("${{ inputs.e }}"));
+        let mut passed = json!({ "": { "inputs": { "e": "x".repeat(50_000) } } });
+        (0..200).for_each(|n| passed[format!("S{n}")] = json!("${{ inputs.e }}"));
         assert_eq!(
-            secrets(given),
+            secrets(passed),
             Err("secrets: those passed to the workflow take more than 8 MiB".to_owned())
         );
     }
@@ -319,10 +327,11 @@ mod tests {
             json!({ "X": "${{ secrets.KEY }}", "Y": "[${{ secrets.MINE }}]", "": { "secrets": outer } });
         assert_eq!(secrets(inner)?, [pair("X", "a"), pair("Y", "[]")]);
         // A secret that cannot be evaluated or decrypted fails only the expressions that use it.
-        let given = json!({ "KEY": "${{ nope.X }}", "X": "${{ secrets.GONE }}", "Y": "${{ secrets.MINE }}" });
-        assert_eq!(secrets(given.clone())?, [pair("Y", "a")]);
+        let passed =
+            json!({ "KEY": "${{ nope.X }}", "X": "${{ secrets.GONE }}", "Y": "${{ secrets.MINE }}" });
+        assert_eq!(secrets(passed.clone())?, [pair("Y", "a")]);
         let mut contexts = Object::default();
-        contexts.insert("secrets", of_callee(given)?);
+        contexts.insert("secrets", of_callee(passed)?);
         let refused = |text| workflow::secret(text, &contexts).err().unwrap_or_default();
         assert!(refused("${{ secrets.KEY }}").contains("nope"));
         assert!(refused("${{ secrets['x'] }}").contains("the secret GONE of app"));

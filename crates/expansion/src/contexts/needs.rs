@@ -10,17 +10,17 @@ use workflow::contexts::Facts;
 use workflow::expression::{Object, Value};
 use workflow::graph;
 
-use super::known;
+use super::run_facts;
 
-/// For the outputs of all called workflows that one job needs, in bytes.
-const MAX_COMPUTED: usize = 16 << 20;
+/// Maximum total size of the outputs of the called workflows that one job needs.
+const MAX_OUTPUT_BYTES: usize = 16 << 20;
 
 /// The jobs that a job needs, before any expression is evaluated.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Needs(Vec<Needed>);
+pub struct Needs(Vec<NeededJob>);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Needed {
+struct NeededJob {
     name: String,
     result: Option<graph::Outcome>,
     outputs: Outputs,
@@ -33,7 +33,7 @@ enum Outputs {
     Call {
         expressions: Variables,
         contexts: String,
-        jobs: Vec<Needed>,
+        jobs: Vec<NeededJob>,
     },
     /// The outputs of the members. The one that finished last comes first, and wins.
     Matrix(Vec<Outputs>),
@@ -48,7 +48,7 @@ pub fn variables(state: &ClusterState, repo: Option<RepoId>) -> Vec<(String, Str
 
 /// The variables that a job sees: those of its environment override those of its repository.
 #[must_use]
-pub fn variables_of_job(state: &ClusterState, id: JobId) -> Vec<(String, String)> {
+pub fn job_variables(state: &ClusterState, id: JobId) -> Vec<(String, String)> {
     let repo = state.runs.get(&id.run).and_then(|run| run.repo);
     let environment = repo.zip(state.jobs.get(&id).and_then(|job| job.environment.as_deref()));
     let own = environment.into_iter().flat_map(|(repo, name)| state.variables_of_environment(repo, name));
@@ -63,18 +63,19 @@ pub fn variables_of_job(state: &ClusterState, id: JobId) -> Vec<(String, String)
 pub fn context(state: &ClusterState, id: JobId) -> Result<Value, String> {
     let run = state.runs.get(&id.run).ok_or_else(|| format!("job {id} is not in the state"))?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
-    let known = known(repo, id.run, run, state.first_runs.get(&id.run));
-    Needs::of_job(state, id).evaluate(&run.event, &Facts { variables: variables(state, run.repo), ..known })
+    let known = run_facts(repo, id.run, run, state.first_runs.get(&id.run));
+    Needs::from_state(state, id)
+        .evaluate(&run.event, &Facts { variables: variables(state, run.repo), ..known })
 }
 
 impl Needs {
     /// A member of a matrix has the needs of the matrix.
     #[must_use]
-    pub fn of_job(state: &ClusterState, id: JobId) -> Self {
+    pub fn from_state(state: &ClusterState, id: JobId) -> Self {
         let at = job_with_needs(state, id);
         let indexes = state.jobs.get(&at).into_iter().flat_map(|job| job.needs.iter());
         let ids = indexes.map(|index| JobId { index: *index, ..at });
-        Self(ids.filter_map(|id| Some(needed(state, id, state.jobs.get(&id)?))).collect())
+        Self(ids.filter_map(|id| Some(needed_job(state, id, state.jobs.get(&id)?))).collect())
     }
 
     /// The context `needs`.
@@ -82,13 +83,13 @@ impl Needs {
     /// # Errors
     /// The outputs of called workflows are too large.
     pub fn evaluate(&self, event: &Event, facts: &Facts) -> Result<Value, String> {
-        Evaluation { event, facts, of_run: OnceCell::new(), computed: 0 }.jobs(&self.0)
+        Evaluation { event, facts, run_contexts: OnceCell::new(), computed_bytes: 0 }.jobs(&self.0)
     }
 }
 
 /// Names and results of all jobs that a job needs, directly or indirectly.
 #[must_use]
-pub fn before(state: &ClusterState, id: JobId) -> Vec<(String, graph::Outcome)> {
+pub fn ancestor_results(state: &ClusterState, id: JobId) -> Vec<(String, graph::Outcome)> {
     let mut seen = BTreeSet::new();
     let mut open = vec![job_with_needs(state, id)];
     while let Some(next) = open.pop() {
@@ -102,7 +103,7 @@ pub fn before(state: &ClusterState, id: JobId) -> Vec<(String, graph::Outcome)> 
     }
     let of = |id: JobId| {
         let job = state.jobs.get(&id)?;
-        Some((name_of(job).to_owned(), result(job)?))
+        Some((local_name(job).to_owned(), result(job)?))
     };
     seen.into_iter().filter_map(of).collect()
 }
@@ -126,7 +127,7 @@ fn group_spec(state: &ClusterState, id: JobId) -> Option<GroupSpec> {
 }
 
 /// The job's id in its own workflow file.
-fn name_of(job: &Job) -> &str {
+fn local_name(job: &Job) -> &str {
     job.key.rsplit('/').next().unwrap_or(&job.key)
 }
 
@@ -139,8 +140,8 @@ fn result(job: &Job) -> Option<graph::Outcome> {
     })
 }
 
-fn needed(state: &ClusterState, id: JobId, job: &Job) -> Needed {
-    Needed { name: name_of(job).to_owned(), result: result(job), outputs: outputs(state, id) }
+fn needed_job(state: &ClusterState, id: JobId, job: &Job) -> NeededJob {
+    NeededJob { name: local_name(job).to_owned(), result: result(job), outputs: outputs(state, id) }
 }
 
 fn outputs(state: &ClusterState, id: JobId) -> Outputs {
@@ -149,7 +150,7 @@ fn outputs(state: &ClusterState, id: JobId) -> Outputs {
         Some(spec) if spec.is_call => Outputs::Call {
             expressions: spec.outputs,
             contexts: state.contexts.get(&id).map(ToString::to_string).unwrap_or_default(),
-            jobs: state.members(id.run, id.index).map(|(id, job)| needed(state, id, job)).collect(),
+            jobs: state.members(id.run, id.index).map(|(id, job)| needed_job(state, id, job)).collect(),
         },
         Some(_) => {
             let mut members: Vec<_> = state.members(id.run, id.index).collect();
@@ -167,15 +168,15 @@ struct Evaluation<'a> {
     event: &'a Event,
     facts: &'a Facts,
     /// The contexts `vars` and `github`. Only called workflows need them, and the payload may be large.
-    of_run: OnceCell<[(&'static str, Value); 2]>,
+    run_contexts: OnceCell<[(&'static str, Value); 2]>,
     /// The bytes of all outputs that were computed.
-    computed: usize,
+    computed_bytes: usize,
 }
 
 impl Evaluation<'_> {
-    fn jobs(&mut self, jobs: &[Needed]) -> Result<Value, String> {
+    fn jobs(&mut self, jobs: &[NeededJob]) -> Result<Value, String> {
         let mut all = Object::default();
-        for Needed { name, result, outputs } in jobs {
+        for NeededJob { name, result, outputs } in jobs {
             let result = Value::text(result.map_or("", graph::Outcome::as_str));
             let outputs = Value::Object(self.outputs(outputs)?.into());
             all.insert(name, Value::object([("result", result), ("outputs", outputs)]));
@@ -190,13 +191,13 @@ impl Evaluation<'_> {
                 outputs.iter().for_each(|(name, value)| all.insert(name, Value::text(value)));
             }
             Outputs::Call { expressions, contexts, jobs } => {
-                let contexts = self.of_called(contexts, jobs)?;
+                let contexts = self.called_workflow_contexts(contexts, jobs)?;
                 for (name, text) in expressions {
                     // An output that cannot be computed is empty, like one that was never set.
                     let value = workflow::output(text, &contexts).unwrap_or(Value::Null);
-                    self.computed += value.size();
-                    if self.computed > MAX_COMPUTED {
-                        let limit = MAX_COMPUTED >> 20;
+                    self.computed_bytes += value.size();
+                    if self.computed_bytes > MAX_OUTPUT_BYTES {
+                        let limit = MAX_OUTPUT_BYTES >> 20;
                         return Err(format!(
                             "needs: the outputs of called workflows take more than {limit} MiB"
                         ));
@@ -218,14 +219,14 @@ impl Evaluation<'_> {
     }
 
     /// The contexts for the outputs of a called workflow: its own inputs, the run, and its jobs.
-    fn of_called(&mut self, own: &str, jobs: &[Needed]) -> Result<Object, String> {
+    fn called_workflow_contexts(&mut self, own: &str, jobs: &[NeededJob]) -> Result<Object, String> {
         let mut contexts = workflow::contexts::read(own);
         contexts.insert("jobs", self.jobs(jobs)?);
-        let of_run = self.of_run.get_or_init(|| {
+        let run_contexts = self.run_contexts.get_or_init(|| {
             let github = workflow::contexts::github(self.event, self.facts);
             [("vars", self.facts.vars()), ("github", Value::Object(github.into()))]
         });
-        of_run.iter().for_each(|(name, value)| contexts.insert(name, value.clone()));
+        run_contexts.iter().for_each(|(name, value)| contexts.insert(name, value.clone()));
         Ok(contexts)
     }
 }

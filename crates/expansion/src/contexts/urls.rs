@@ -6,14 +6,14 @@ use forge::Forge;
 use url::Url;
 use workflow::contexts::Urls;
 
-pub fn of(repo: &Repo) -> Urls {
-    found(&repo.clone_url, repo.access.status.as_ref().map_or("", |status| &status.api_url))
+pub fn forge_urls(repo: &Repo) -> Urls {
+    derive_urls(&repo.clone_url, repo.access.status.as_ref().map_or("", |status| &status.api_url))
 }
 
 /// The repository's name on its forge, `owner/name`, from the path of its clone URL. If that path has no
 /// owner, its name in Troupe.
 pub fn repository(repo: &Repo) -> String {
-    named(&repo.clone_url).unwrap_or_else(|| repo.name.to_string())
+    repository_path(&repo.clone_url).unwrap_or_else(|| repo.name.to_string())
 }
 
 /// The repository's name in the API of its forge.
@@ -53,7 +53,7 @@ pub fn host_of_api(api_url: &str) -> Option<String> {
     host(&server_of_api(api_url)?)
 }
 
-fn named(clone_url: &str) -> Option<String> {
+fn repository_path(clone_url: &str) -> Option<String> {
     let path = match Url::parse(clone_url) {
         Ok(url) => url.path().to_owned(),
         // `git@HOST:PATH`
@@ -66,12 +66,12 @@ fn named(clone_url: &str) -> Option<String> {
     path.contains('/').then(|| path.to_owned())
 }
 
-fn found(clone_url: &str, api_url: &str) -> Urls {
-    let told = api_url.trim_end_matches('/');
-    let server = origin(clone_url).or_else(|| server_of_api(told)).unwrap_or_default();
-    let api = match (told, server.as_str()) {
+fn derive_urls(clone_url: &str, api_url: &str) -> Urls {
+    let configured = api_url.trim_end_matches('/');
+    let server = origin(clone_url).or_else(|| server_of_api(configured)).unwrap_or_default();
+    let api = match (configured, server.as_str()) {
         ("", "https://github.com") => "https://api.github.com",
-        (told, _) => told,
+        (configured, _) => configured,
     };
     Urls { graphql: graphql(api), api: api.to_owned(), server }
 }
@@ -113,7 +113,7 @@ mod tests {
             ("https://b.example/scm/PROJ/app.git", Some("PROJ/app")),
             ("git://127.0.0.1/demo", None),
         ] {
-            assert_eq!(named(clone_url).as_deref(), wanted, "{clone_url}");
+            assert_eq!(repository_path(clone_url).as_deref(), wanted, "{clone_url}");
         }
     }
 
@@ -163,7 +163,7 @@ mod tests {
             ("https://g.example/o/r", "", ["https://g.example", "", ""]),
             ("ssh://git@g.example/o/r", "", ["", "", ""]),
         ] {
-            let Urls { server, api, graphql } = found(clone_url, api_url);
+            let Urls { server, api, graphql } = derive_urls(clone_url, api_url);
             assert_eq!([server.as_str(), api.as_str(), graphql.as_str()], wanted, "{clone_url}");
         }
     }

@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use domain::{ClusterState, Command, Delivery, DeliveryId, Event, Fence, NewRun, RepoId, Timestamp};
 
-use super::failure::{self, Ending, Trouble};
-use super::runs::{Made, Read, next_number};
+use super::failure::{self, ExpansionError, FailureAction};
+use super::runs::{CreatedRuns, ExpansionInputs, next_run_number};
 
-pub(super) async fn expanded(
+pub(super) async fn expansion_command(
     delivery: DeliveryId,
     fence: Fence,
-    read: &Result<Read, Trouble>,
+    read: &Result<ExpansionInputs, ExpansionError>,
     state: &Arc<ClusterState>,
     repo: RepoId,
-) -> Result<Command, Trouble> {
-    let Read { event, workflows, triggers } = read.as_ref().map_err(Trouble::clone)?;
-    let Made { runs, reason, counts } = workflows.runs(state, repo).await?;
+) -> Result<Command, ExpansionError> {
+    let ExpansionInputs { event, workflows, triggers } = read.as_ref().map_err(ExpansionError::clone)?;
+    let CreatedRuns { runs, reason, uses_run_numbers } = workflows.create_runs(state, repo).await?;
     Ok(Command::ExpandDelivery {
         delivery,
         fence,
@@ -25,7 +25,7 @@ pub(super) async fn expanded(
         runs,
         reason,
         triggers: triggers.clone().map(|triggers| triggers.for_release(state.release)),
-        numbers_from: counts.then(|| next_number(state, repo)),
+        numbers_from: uses_run_numbers.then(|| next_run_number(state, repo)),
         merge: event.merge.clone(),
         verified: event.verified.clone(),
     })
@@ -33,17 +33,17 @@ pub(super) async fn expanded(
 
 /// The command that ends a delivery which cannot be expanded. The error says why it waits instead, if it may
 /// be expanded later.
-pub(super) fn ended(
-    trouble: Trouble,
+pub(super) fn failure_command(
+    error: ExpansionError,
     id: DeliveryId,
     fence: Fence,
     delivery: &Delivery,
     now: Timestamp,
 ) -> Result<Command, String> {
-    let (runs, reason) = match failure::of(trouble, delivery, now) {
-        Ending::Wait(why) => return Err(why),
-        Ending::Failed(run) => (vec![*run], String::new()),
-        Ending::Nothing(reason) => (Vec::new(), reason),
+    let (runs, reason) = match failure::next_action(error, delivery, now) {
+        FailureAction::Retry(why) => return Err(why),
+        FailureAction::Failed(run) => (vec![*run], String::new()),
+        FailureAction::NoRun(reason) => (Vec::new(), reason),
     };
     let Event { commit, git_ref, payload, .. } = (*delivery.event).clone();
     Ok(Command::ExpandDelivery {

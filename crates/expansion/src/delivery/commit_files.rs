@@ -10,32 +10,32 @@ use tokio::runtime::Handle;
 use workflow::model::Pinned;
 use workflow::{Remote, directory_of};
 
-use super::failure::Trouble;
-use super::pins::Pins;
+use super::failure::ExpansionError;
+use super::pins::ActionPins;
 use crate::isolation::tasks::{Repository, WorkflowFiles};
 
-pub(super) struct AtCommit {
+pub(super) struct CommitFiles {
     mirrors: Mirrors,
     /// Published actions.
-    pins: Pins,
+    pins: ActionPins,
     repo: RepoId,
     commit: String,
     /// The workflow files, which were read before.
-    known: WorkflowFiles,
+    workflow_files: WorkflowFiles,
     event: Event,
     /// Other files that were read. They are cached because the runs may be created more than once.
-    read: Mutex<HashMap<String, Option<Vec<u8>>>>,
+    file_cache: Mutex<HashMap<String, Option<Vec<u8>>>>,
     changed: OnceLock<Option<Vec<String>>>,
     /// The head of a pull request whose event names another commit.
     head: Option<Source>,
     runtime: Handle,
 }
 
-impl AtCommit {
+impl CommitFiles {
     /// Must be called inside a Tokio runtime.
     pub(super) fn new(
         mirrors: Mirrors,
-        pins: Pins,
+        pins: ActionPins,
         repo: RepoId,
         commit: String,
         known: WorkflowFiles,
@@ -43,23 +43,35 @@ impl AtCommit {
         head: Option<Source>,
     ) -> Self {
         let (read, changed) = (Mutex::default(), OnceLock::new());
-        Self { mirrors, pins, repo, commit, known, event, read, changed, head, runtime: Handle::current() }
+        Self {
+            mirrors,
+            pins,
+            repo,
+            commit,
+            workflow_files: known,
+            event,
+            file_cache: read,
+            changed,
+            head,
+            runtime: Handle::current(),
+        }
     }
 
     /// Why an action or a file could not be read now.
-    pub(super) fn trouble(&self) -> Option<Trouble> {
+    pub(super) fn transient_error(&self) -> Option<ExpansionError> {
         self.pins.transient_error()
     }
 
     /// Whether any file that was read contains this word, in any case.
-    pub(super) fn says(&self, word: &str) -> bool {
+    pub(super) fn any_file_contains(&self, word: &str) -> bool {
         let has =
             |bytes: &[u8]| bytes.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()));
-        let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        self.known.iter().any(|(_, bytes)| has(bytes)) || read.values().flatten().any(|bytes| has(bytes))
+        let read = self.file_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        self.workflow_files.iter().any(|(_, bytes)| has(bytes))
+            || read.values().flatten().any(|bytes| has(bytes))
     }
 
-    fn ask_what_changed(&self, event: &Event) -> Option<Vec<String>> {
+    fn list_changed_paths(&self, event: &Event) -> Option<Vec<String>> {
         let found = self.runtime.block_on(async {
             let head = match (event.kind, &self.head) {
                 (_, Some(head)) => self.mirrors.ensure(head).await?.commit,
@@ -72,7 +84,7 @@ impl AtCommit {
                         .map(Some);
                 }
             };
-            let bases = super::merging::bases(event);
+            let bases = super::merging::base_candidates(event);
             let bases = Vec::from_iter(bases.iter().map(String::as_str));
             self.mirrors.changed_paths_of_pull_request(self.repo, &bases, &head).await
         });
@@ -84,30 +96,30 @@ impl AtCommit {
     }
 }
 
-impl Repository for AtCommit {
+impl Repository for CommitFiles {
     /// None if git cannot tell; path filters then match.
     fn changed(&self) -> Option<Vec<String>> {
-        self.changed.get_or_init(|| self.ask_what_changed(&self.event)).clone()
+        self.changed.get_or_init(|| self.list_changed_paths(&self.event)).clone()
     }
 }
 
-impl workflow::model::Files for AtCommit {
+impl workflow::model::Files for CommitFiles {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
         let path = directory_of(uses)?;
-        if let Some((_, bytes)) = self.known.iter().find(|(known, _)| *known == path) {
+        if let Some((_, bytes)) = self.workflow_files.iter().find(|(known, _)| *known == path) {
             return Some(bytes.clone());
         }
-        let known = self.read.lock().unwrap_or_else(PoisonError::into_inner).get(&path).cloned();
+        let known = self.file_cache.lock().unwrap_or_else(PoisonError::into_inner).get(&path).cloned();
         if let Some(known) = known {
             return known;
         }
         let read = self.runtime.block_on(self.mirrors.read_file(self.repo, &self.commit, &path));
-        let noted = |error| {
-            let error = self.pins.noted(error);
+        let record_error = |error| {
+            let error = self.pins.record_error(error);
             tracing::warn!(error, path, "cannot read a file of a repository");
         };
-        let read = read.map_err(noted).ok()?;
-        self.read.lock().unwrap_or_else(PoisonError::into_inner).insert(path, read.clone());
+        let read = read.map_err(record_error).ok()?;
+        self.file_cache.lock().unwrap_or_else(PoisonError::into_inner).insert(path, read.clone());
         read
     }
 

@@ -6,11 +6,11 @@ use domain::{ClusterState, Command, Delivery, DeliveryId, DeliveryState, Fence, 
 use raft_store::replica::{ProposeError, SharedReplica};
 use tracing::{Instrument, error_span};
 
-use super::commands::{ended, expanded, with_one_run};
-use super::failure::{self, Trouble, failed};
+use super::commands::{expansion_command, failure_command, with_one_run};
+use super::failure::{self, ExpansionError, failed_run};
 use super::reader;
-use super::retry::pause;
-use super::runs::Read;
+use super::retry::retry_delay;
+use super::runs::ExpansionInputs;
 use super::sources::Sources;
 use crate::clock;
 
@@ -41,21 +41,21 @@ async fn propose_runs(
     id: DeliveryId,
     fence: Fence,
     delivery: &Delivery,
-    read: &Result<Read, Trouble>,
+    read: &Result<ExpansionInputs, ExpansionError>,
     name: Option<&str>,
 ) {
     for _ in 0..MAX_TRIES {
-        let command = match expanded(id, fence, read, &state, delivery.repo)
+        let command = match expansion_command(id, fence, read, &state, delivery.repo)
             .await
-            .or_else(|trouble| ended(trouble, id, fence, delivery, now(replica)))
+            .or_else(|error| failure_command(error, id, fence, delivery, now(replica)))
         {
             Ok(command) => command,
             Err(reason) => return defer(replica, delivery, id, fence, reason).await,
         };
         let runs = if let Command::ExpandDelivery { runs, .. } = &command { runs.len() } else { 0 };
-        let instead = with_one_run(&command);
+        let build_fallback = with_one_run(&command);
         match replica.propose(command).await {
-            // The second means that another run has the numeric form of an id.
+            // `AlreadyDone` means that another run has the same numeric id.
             Ok(Reply::Refused(Refusal::NumbersTaken { .. } | Refusal::AlreadyDone { .. })) => {
                 if let Err(error) = replica.current().await {
                     tracing::debug!(delivery = %id, %error, "cannot read the current run numbers");
@@ -71,9 +71,9 @@ async fn propose_runs(
             }
             // Trying again would not help, so create a failed run.
             Err(error @ ProposeError::TooLarge { .. }) => {
-                let why = failure::too_much(error);
-                if let Some(said) = instead.map(|of| of(failed("workflows", &why)))
-                    && let Err(error) = replica.propose(said).await
+                let why = failure::too_large_reason(error);
+                if let Some(fallback) = build_fallback.map(|record| record(failed_run("workflows", &why)))
+                    && let Err(error) = replica.propose(fallback).await
                 {
                     tracing::warn!(delivery = %id, %error, "cannot report that an expansion failed");
                 }
@@ -93,9 +93,15 @@ fn now(replica: &SharedReplica) -> Timestamp {
     clock::now().max(replica.state().now)
 }
 
-async fn defer(replica: &SharedReplica, of: &Delivery, delivery: DeliveryId, fence: Fence, reason: String) {
+async fn defer(
+    replica: &SharedReplica,
+    record: &Delivery,
+    delivery: DeliveryId,
+    fence: Fence,
+    reason: String,
+) {
     tracing::warn!(%delivery, reason, "a delivery cannot be expanded now");
-    let not_before = now(replica).plus_millis(pause(of.tries).as_millis() as u64);
+    let not_before = now(replica).plus_millis(retry_delay(record.tries).as_millis() as u64);
     let command = Command::DeferDelivery { delivery, fence, reason, not_before };
     match replica.propose(command).await {
         Ok(Reply::Refused(refusal)) => {

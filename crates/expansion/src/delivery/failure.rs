@@ -10,31 +10,31 @@ use crate::mint::Mint;
 
 /// Failed tries after which a commit counts as missing. They take about two minutes, because a forge's git
 /// replicas may lag behind its webhooks.
-const TRIES_OF_A_COMMIT: u16 = 8;
+const MAX_TRIES_FOR_COMMIT: u16 = 8;
 /// Minimum wait in milliseconds before a commit counts as missing. Later pushes to the ref trigger extra
 /// tries, but the forge's replicas do not catch up faster.
-const LEAST_WAIT_FOR_A_COMMIT: u64 = 100_000;
+const MIN_COMMIT_WAIT_MILLIS: u64 = 100_000;
 /// Tries for a delivery that names a ref and no commit, and for one that crashes its expander.
-const TRIES: u16 = 3;
+const MAX_TRIES: u16 = 3;
 /// How long to wait for a git server, in milliseconds (7 days).
-const LONGEST_WAIT: u64 = 7 * 24 * 3600 * 1000;
-/// The same for a schedule (1 hour). Nobody watches it, so only a failed run tells people.
-const LONGEST_WAIT_OF_A_SCHEDULE: u64 = 3600 * 1000;
+const MAX_WAIT_MILLIS: u64 = 7 * 24 * 3600 * 1000;
+/// How long a schedule waits for a git server (1 hour). Nobody watches it, so it must fail early to be noticed.
+const MAX_SCHEDULE_WAIT_MILLIS: u64 = 3600 * 1000;
 
 /// Why a delivery cannot be expanded. The texts are shown to users and contain no secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum ExpansionError {
     /// Something outside Troupe failed, such as a git server.
-    Outside(String),
+    Unavailable(String),
     /// The repository has no such commit or ref.
     Missing(String),
     /// Reading the workflow files crashed on this node.
-    Broken(String),
+    Crashed(String),
     /// Trying again cannot help.
-    Never(String),
+    Permanent(String),
 }
 
-impl From<Error> for Trouble {
+impl From<Error> for ExpansionError {
     fn from(error: Error) -> Self {
         let why = error.to_string();
         match error {
@@ -42,90 +42,94 @@ impl From<Error> for Trouble {
             Error::BadRef { .. }
             | Error::BadPath { .. }
             | Error::TooMuchOutput { .. }
-            | Error::TooLarge { .. } => Self::Never(why),
+            | Error::TooLarge { .. } => Self::Permanent(why),
             Error::Io { .. }
             | Error::Failed { .. }
             | Error::Refused { .. }
             | Error::TimedOut { .. }
             | Error::Submodule { .. }
-            | Error::LargeFiles { .. } => Self::Outside(why),
+            | Error::LargeFiles { .. } => Self::Unavailable(why),
         }
     }
 }
 
-impl From<isolation::Error> for Trouble {
+impl From<isolation::Error> for ExpansionError {
     fn from(error: isolation::Error) -> Self {
         match error {
-            isolation::Error::Start(_) => Self::Outside(error.to_string()),
-            isolation::Error::Crashed(_) => Self::Broken(error.to_string()),
-            isolation::Error::TooLarge(_) => Self::Never(too_much(error)),
+            isolation::Error::Start(_) => Self::Unavailable(error.to_string()),
+            isolation::Error::Crashed(_) => Self::Crashed(error.to_string()),
+            isolation::Error::TooLarge(_) => Self::Permanent(too_large_reason(error)),
         }
     }
 }
 
 /// The reason for runs that the cluster cannot store together.
-pub(super) fn too_much(size: impl std::fmt::Display) -> String {
+pub(super) fn too_large_reason(size: impl std::fmt::Display) -> String {
     format!("its workflows create too much for one event: {size}")
 }
 
 /// What to do with the delivery.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum FailureAction {
     /// Try again later, for this reason.
-    Wait(String),
+    Retry(String),
     /// Create this failed run, which says why.
     Failed(Box<NewRun>),
     /// Create no run. The delivery shows this reason.
-    Nothing(String),
+    NoRun(String),
 }
 
 /// Decides what to do after a failed try. [`Delivery::tries`] already counts this try.
-pub(super) fn of(trouble: Trouble, delivery: &Delivery, now: Timestamp) -> Ending {
+pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Timestamp) -> FailureAction {
     use EventKind::{Create, MergeGroup, Push, Release};
     let event = &delivery.event;
     let waited = now.millis_since(delivery.accepted_at);
     let is_missing = match event.commit.is_empty() {
-        true => delivery.tries >= TRIES,
-        false => delivery.tries >= TRIES_OF_A_COMMIT && waited >= LEAST_WAIT_FOR_A_COMMIT,
+        true => delivery.tries >= MAX_TRIES,
+        false => delivery.tries >= MAX_TRIES_FOR_COMMIT && waited >= MIN_COMMIT_WAIT_MILLIS,
     };
-    let why = match trouble {
-        Trouble::Missing(why) if !is_missing => return Ending::Wait(why),
-        Trouble::Broken(why) if delivery.tries < TRIES => return Ending::Wait(why),
-        Trouble::Outside(why)
-            if event.kind == EventKind::Schedule && waited >= LONGEST_WAIT_OF_A_SCHEDULE =>
+    let why = match error {
+        ExpansionError::Missing(why) if !is_missing => return FailureAction::Retry(why),
+        ExpansionError::Crashed(why) if delivery.tries < MAX_TRIES => return FailureAction::Retry(why),
+        ExpansionError::Unavailable(why)
+            if event.kind == EventKind::Schedule && waited >= MAX_SCHEDULE_WAIT_MILLIS =>
         {
             format!("gave up after 1 hour: {why}")
         }
-        Trouble::Outside(why) if waited < LONGEST_WAIT => {
-            return Ending::Wait(why);
+        ExpansionError::Unavailable(why) if waited < MAX_WAIT_MILLIS => {
+            return FailureAction::Retry(why);
         }
         // A deleted or force-pushed branch needs no failed run: its new commit, if any, has its own delivery.
-        Trouble::Missing(why) if matches!(event.kind, Push | Create | Release | MergeGroup) => {
+        ExpansionError::Missing(why) if matches!(event.kind, Push | Create | Release | MergeGroup) => {
             let gone = &event.git_ref;
-            return Ending::Nothing(format!("{why}: {gone} was deleted or force-pushed before it was read"));
+            return FailureAction::NoRun(format!(
+                "{why}: {gone} was deleted or force-pushed before it was read"
+            ));
         }
-        Trouble::Missing(why) if event.kind.is_of_pull_request() && is_closed(event) => {
-            return Ending::Nothing(format!("{why}: the pull request is closed, and its branch is gone"));
+        ExpansionError::Missing(why) if event.kind.is_of_pull_request() && is_closed(event) => {
+            return FailureAction::NoRun(format!(
+                "{why}: the pull request is closed, and its branch is gone"
+            ));
         }
-        Trouble::Missing(why) if event.has_foreign_head() => {
+        ExpansionError::Missing(why) if event.has_foreign_head() => {
             format!("{why}: the forge offers no ref from which git can fetch the commits of this fork")
         }
-        Trouble::Missing(why) if event.kind.is_of_pull_request() => {
-            return Ending::Nothing(format!(
+        ExpansionError::Missing(why) if event.kind.is_of_pull_request() => {
+            return FailureAction::NoRun(format!(
                 "{why}: its branch was deleted or force-pushed before it was read"
             ));
         }
-        Trouble::Missing(why) if !is_awaited(event.kind) => return Ending::Nothing(why),
-        Trouble::Outside(why) => format!("gave up after 7 days: {why}"),
-        Trouble::Broken(why) => format!("gave up after {} tries: {why}", delivery.tries),
-        Trouble::Missing(why) | Trouble::Never(why) => why,
+        ExpansionError::Missing(why) if !is_run_expected(event.kind) => return FailureAction::NoRun(why),
+        ExpansionError::Unavailable(why) => format!("gave up after 7 days: {why}"),
+        ExpansionError::Crashed(why) => format!("gave up after {} tries: {why}", delivery.tries),
+        ExpansionError::Missing(why) | ExpansionError::Permanent(why) => why,
     };
     let path = if delivery.only_path.is_empty() { "workflows" } else { &*delivery.only_path };
-    Ending::Failed(failed(path, &why).into())
+    FailureAction::Failed(failed_run(path, &why).into())
 }
 
 /// Whether somebody expects a run. Nobody does for most events of a forge, such as comments.
-fn is_awaited(kind: EventKind) -> bool {
+fn is_run_expected(kind: EventKind) -> bool {
     use EventKind::{AdHoc, RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
     matches!(kind, AdHoc | RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun)
 }
@@ -138,7 +142,7 @@ pub(super) fn is_closed(event: &Event) -> bool {
 }
 
 /// A failed run that says why no workflow could run.
-pub(super) fn failed(path: &str, why: &str) -> NewRun {
+pub(super) fn failed_run(path: &str, why: &str) -> NewRun {
     let id = workflow::Mint::run_id(&mut Mint { release: Release::FIRST });
     NewRun::failed(id, path.to_owned(), format!("{path}: {why}"))
 }
@@ -166,16 +170,20 @@ mod tests {
         }
     }
 
-    fn missing(event: &Event, tries: u16) -> Ending {
-        let now = Timestamp(LEAST_WAIT_FOR_A_COMMIT);
-        of(Trouble::Missing("c was not found".to_owned()), &delivery(event.clone(), tries), now)
+    fn missing(event: &Event, tries: u16) -> FailureAction {
+        let now = Timestamp(MIN_COMMIT_WAIT_MILLIS);
+        next_action(
+            ExpansionError::Missing("c was not found".to_owned()),
+            &delivery(event.clone(), tries),
+            now,
+        )
     }
 
-    fn said(ending: Ending) -> String {
+    fn said(ending: FailureAction) -> String {
         match ending {
-            Ending::Wait(why) => format!("waits: {why}"),
-            Ending::Failed(run) => format!("failed: {}", run.error.unwrap_or_default()),
-            Ending::Nothing(why) => format!("nothing: {why}"),
+            FailureAction::Retry(why) => format!("waits: {why}"),
+            FailureAction::Failed(run) => format!("failed: {}", run.error.unwrap_or_default()),
+            FailureAction::NoRun(why) => format!("nothing: {why}"),
         }
     }
 
@@ -208,20 +216,34 @@ mod tests {
     #[test]
     fn server_failure_is_retried_for_days_and_a_permanent_error_is_not() {
         let push = Event { commit: "c".to_owned(), ..Event::of(EventKind::Push) };
-        let outside =
-            |now| of(Trouble::Outside("down".to_owned()), &delivery(push.clone(), 999), Timestamp(now));
-        assert_eq!(said(outside(LONGEST_WAIT - 1)), "waits: down");
-        assert_eq!(said(outside(LONGEST_WAIT)), "failed: workflows: gave up after 7 days: down");
+        let outside = |now| {
+            next_action(
+                ExpansionError::Unavailable("down".to_owned()),
+                &delivery(push.clone(), 999),
+                Timestamp(now),
+            )
+        };
+        assert_eq!(said(outside(MAX_WAIT_MILLIS - 1)), "waits: down");
+        assert_eq!(said(outside(MAX_WAIT_MILLIS)), "failed: workflows: gave up after 7 days: down");
         let night = delivery(Event::of(EventKind::Schedule), 9);
-        let night = of(Trouble::Outside("down".to_owned()), &night, Timestamp(LONGEST_WAIT_OF_A_SCHEDULE));
+        let night = next_action(
+            ExpansionError::Unavailable("down".to_owned()),
+            &night,
+            Timestamp(MAX_SCHEDULE_WAIT_MILLIS),
+        );
         assert_eq!(said(night), "failed: workflows: gave up after 1 hour: down");
-        let broken =
-            |tries| of(Trouble::Broken("b".to_owned()), &delivery(push.clone(), tries), Timestamp(1));
+        let broken = |tries| {
+            next_action(ExpansionError::Crashed("b".to_owned()), &delivery(push.clone(), tries), Timestamp(1))
+        };
         assert_eq!(
             (said(broken(2)), said(broken(3))),
             ("waits: b".to_owned(), "failed: workflows: gave up after 3 tries: b".to_owned())
         );
-        let never = of(Trouble::Never("bad".to_owned()), &delivery(push.clone(), 1), Timestamp(1));
+        let never = next_action(
+            ExpansionError::Permanent("bad".to_owned()),
+            &delivery(push.clone(), 1),
+            Timestamp(1),
+        );
         assert_eq!(said(never), "failed: workflows: bad");
     }
 }

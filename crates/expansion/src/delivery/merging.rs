@@ -1,4 +1,4 @@
-//! Finds what a pull request builds if its repository builds merges, and what it has changed once it is merged.
+//! Finds or creates the merge commit of a pull request, and the base that its changes are compared with.
 
 use std::time::Instant;
 
@@ -23,13 +23,13 @@ fn is_merged(payload: &Value) -> bool {
     contexts::of(payload, &["pull_request", "merged"]) == "true"
 }
 
-/// Empty if the forge names none.
+/// The merge commit of a pull request. Empty if the payload has none.
 fn merge_commit(payload: &Value) -> String {
     commit_at(payload, &MERGE_COMMITS).unwrap_or_default()
 }
 
 /// The commit with which a pull request was merged into its base. None if it was not merged.
-pub(super) async fn on_base(
+pub(super) async fn find_merge_on_base(
     mirrors: &Mirrors,
     event: &Event,
     source: impl Fn(&str, &str) -> Source,
@@ -38,13 +38,13 @@ pub(super) async fn on_base(
     if !is_merged(&payload) {
         return Ok(None);
     }
-    // Without a commit, this is the last one of the base.
+    // If the forge names no commit, this finds the head of the base branch.
     let commit = mirrors.ensure_on_ref(&source(&event.base_ref, &merge_commit(&payload))).await?.commit;
     Ok(Some(Merge { git_ref: event.base_ref.clone(), commit, object: String::new() }))
 }
 
 /// Merges the head of a pull request into its base. The inner error says why that is not possible.
-pub(super) async fn trial(
+pub(super) async fn try_merge(
     mirrors: &Mirrors,
     event: &Event,
     source: impl Fn(&str, &str) -> Source,
@@ -59,7 +59,7 @@ pub(super) async fn trial(
         Err(Error::NoSuchCommit { .. }) => "there is no such branch".to_owned(),
         Err(error) => return Err(error),
     };
-    // What cleans up after a closed pull request must still run.
+    // Cleanup workflows of a closed pull request must run despite a conflict.
     Ok(if is_closed(event) {
         Ok(None)
     } else {
@@ -68,19 +68,20 @@ pub(super) async fn trial(
 }
 
 /// A run that fails at once under its own name, so that a required status says why.
-pub(super) fn conflicted(run: NewRun, why: &str) -> NewRun {
+pub(super) fn conflict_run(run: NewRun, why: &str) -> NewRun {
     NewRun { name: run.name, title: run.title, ..NewRun::failed(run.id, run.path, why.to_owned()) }
 }
 
-/// The base of a pull request, followed by what it may have been before it merged the pull request.
-pub(super) fn bases(event: &Event) -> Vec<String> {
+/// The base ref of a pull request, then the commits that the base may have had before the merge.
+pub(super) fn base_candidates(event: &Event) -> Vec<String> {
     let payload = contexts::payload(event);
-    let of = |path: &[&str]| Some(contexts::of(&payload, path)).filter(|id| is_commit_id(id));
+    let commit_id_at = |path: &[&str]| Some(contexts::of(&payload, path)).filter(|id| is_commit_id(id));
     // After a fast-forward, the parent is a commit of the pull request.
     let merge = Some(merge_commit(&payload)).filter(|id| is_merged(&payload) && !id.is_empty());
     let is_head =
         |id: &String| contexts::of(&payload, &["pull_request", "head", "sha"]).starts_with(id.as_str());
     let parent = merge.filter(|id| !is_head(id)).map(|id| format!("{id}^"));
-    let told = [of(&["pull_request", "merge_base"]), of(&["pull_request", "base", "sha"])];
-    [Some(event.base_ref.clone()), parent].into_iter().chain(told).flatten().collect()
+    let from_payload =
+        [commit_id_at(&["pull_request", "merge_base"]), commit_id_at(&["pull_request", "base", "sha"])];
+    [Some(event.base_ref.clone()), parent].into_iter().chain(from_payload).flatten().collect()
 }

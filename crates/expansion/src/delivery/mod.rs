@@ -24,6 +24,6 @@ mod trust;
 mod workflow_run;
 
 pub use expand::expand;
-pub use pins::Pins;
-pub use retry::pause;
+pub use pins::ActionPins;
+pub use retry::retry_delay;
 pub use sources::Sources;

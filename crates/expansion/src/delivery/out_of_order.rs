@@ -8,20 +8,20 @@ use domain::{ClusterState, Delivery, EventKind};
 use workflow::contexts;
 
 /// How many of the latest deliveries are searched.
-const LATEST: usize = 1000;
+const MAX_SEARCHED_DELIVERIES: usize = 1000;
 /// Maximum number of commits that are returned, because git is asked about each.
-const MOST: usize = 50;
+const MAX_COMMITS: usize = 50;
 
 /// Lists commits of earlier deliveries for the same ref that may be newer than this delivery's commit, most
 /// recent delivery first. If the history of one of them contains the delivery's commit, that one was pushed
 /// later.
-pub(super) fn maybe_later<'a>(
+pub(super) fn possibly_newer_commits<'a>(
     state: &'a ClusterState,
     delivery: &'a Delivery,
     commit: &'a str,
 ) -> Vec<&'a str> {
     let event = &delivery.event;
-    // A push that does not say what was there before may ask for an older commit, as people do by hand. Other pull request events do
+    // A push without `before` may be a manual request to build an older commit. Pull request events without it do
     // not change the commit.
     let is_created = || contexts::of(&contexts::payload(event), &["created"]) == "true";
     let may_be_late = match event.kind {
@@ -38,7 +38,7 @@ pub(super) fn maybe_later<'a>(
             && other.event.git_ref == event.git_ref
             && *other.accepted < *delivery.accepted
     };
-    let others = state.deliveries.iter().rev().take(LATEST).map(|(_, other)| other);
+    let others = state.deliveries.iter().rev().take(MAX_SEARCHED_DELIVERIES).map(|(_, other)| other);
     let mut others: Vec<_> = others.filter(is_before).collect();
     others.sort_by_key(|other| Reverse(*other.accepted));
     // Each push starts at the commit where the previous one ended. Follow that chain back to find older
@@ -52,7 +52,7 @@ pub(super) fn maybe_later<'a>(
     }
     let mut found: Vec<_> = others.iter().map(|other| other.event.commit.as_str()).collect();
     found.retain(|commit| older.insert(commit));
-    found.truncate(MOST);
+    found.truncate(MAX_COMMITS);
     found
 }
 
@@ -117,7 +117,8 @@ mod tests {
             };
             assert!(matches!(apply(at, accept), Reply::Delivery { duplicate: false, .. }));
         }
-        let found = state.deliveries.iter().map(|(_, one)| maybe_later(&state, one, &one.event.commit));
+        let found =
+            state.deliveries.iter().map(|(_, one)| possibly_newer_commits(&state, one, &one.event.commit));
         // c and d arrived late, after e. The branch was later reset to b.
         let expected: [&[&str]; 7] = [&[], &["b"], &["e"], &["e"], &[], &[], &[]];
         assert_eq!(found.collect::<Vec<_>>(), expected);

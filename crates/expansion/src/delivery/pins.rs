@@ -11,35 +11,35 @@ use tokio::runtime::Handle;
 use workflow::Remote;
 use workflow::model::Pinned;
 
-use super::failure::Trouble;
+use super::failure::ExpansionError;
 use crate::published::Rules;
 
-pub struct Pins {
+pub struct ActionPins {
     mirrors: Mirrors,
     rules: Arc<Rules>,
     /// Private repositories whose actions the runs may use.
     shared: Vec<CloneUrl>,
     /// By repository and ref. All runs of a delivery use the same commits.
-    known: Mutex<HashMap<String, Pinned>>,
+    cache: Mutex<HashMap<String, Pinned>>,
     /// Why an action could not be looked up now. The runs must then be created again later.
-    transient_error: Mutex<Option<Trouble>>,
+    transient_error: Mutex<Option<ExpansionError>>,
     runtime: Handle,
 }
 
-impl Pins {
+impl ActionPins {
     /// Must be called inside a Tokio runtime.
     pub fn new(mirrors: Mirrors, rules: Arc<Rules>, shared: Vec<CloneUrl>) -> Self {
         let (known, transient_error) = (Mutex::default(), Mutex::default());
-        Self { mirrors, rules, shared, known, transient_error, runtime: Handle::current() }
+        Self { mirrors, rules, shared, cache: known, transient_error, runtime: Handle::current() }
     }
 
     pub fn pin(&self, at: &Remote) -> Pinned {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&at.place()).cloned();
+        let known = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&at.place()).cloned();
         if let Some(known) = known {
             return known;
         }
         let found = self.look_up(at);
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(at.place(), found.clone());
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(at.place(), found.clone());
         found
     }
 
@@ -63,18 +63,18 @@ impl Pins {
                 clone_url: repository.url.redacted(),
                 commit,
             }),
-            Err(error) => Pinned::Refused(self.noted(error)),
+            Err(error) => Pinned::Refused(self.record_error(error)),
         }
     }
 
     pub fn file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
-        let repository = self.rules.used(source, &self.shared).ok()?;
+        let repository = self.rules.pinned_repository(source, &self.shared).ok()?;
         let read = self.mirrors.read_action_file(&repository, &source.commit, path);
-        self.runtime.block_on(read).map_err(|error| self.noted(error)).ok()?
+        self.runtime.block_on(read).map_err(|error| self.record_error(error)).ok()?
     }
 
-    /// Keeps an error that may go away.
-    pub(super) fn noted(&self, error: Error) -> String {
+    /// Returns the message for an error. A transient error is also recorded, so that the expansion is retried.
+    pub(super) fn record_error(&self, error: Error) -> String {
         if let Error::Refused { url, source: Refused::Private { .. } | Refused::Never { .. } } = &error {
             return format!(
                 "the server of {url} has an address of a private network; only those in `actions.source` and \
@@ -85,22 +85,27 @@ impl Pins {
         if matches!(error, Error::NoSuchCommit { .. }) {
             why += "; if the repository is private, register it and name this one with `--share-with` (runs for forks cannot use it)";
         }
-        if let transient_error @ (Trouble::Outside(_) | Trouble::Broken(_)) = Trouble::from(error) {
-            self.transient_error.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(transient_error);
+        if let transient_error @ (ExpansionError::Unavailable(_) | ExpansionError::Crashed(_)) =
+            ExpansionError::from(error)
+        {
+            self.transient_error
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .get_or_insert(transient_error);
         }
         why
     }
 
-    /// Why a server could not be asked.
+    /// Why a git server could not be reached, if that happened.
     pub fn outage(&self) -> Option<String> {
         match self.transient_error()? {
-            Trouble::Outside(why) | Trouble::Broken(why) => Some(why),
-            Trouble::Missing(_) | Trouble::Never(_) => None,
+            ExpansionError::Unavailable(why) | ExpansionError::Crashed(why) => Some(why),
+            ExpansionError::Missing(_) | ExpansionError::Permanent(_) => None,
         }
     }
 
     /// Why the runs cannot be created now. The next try looks everything up again.
-    pub(super) fn transient_error(&self) -> Option<Trouble> {
+    pub(super) fn transient_error(&self) -> Option<ExpansionError> {
         self.transient_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

@@ -8,12 +8,12 @@ use git::{CloneUrl, Error, Mirrors, Source};
 use workflow::NoFiles;
 use workflow::contexts::Facts;
 
-use super::commit_files::AtCommit;
-use super::failure::{Trouble, failed};
-use super::pins::Pins;
-use super::runs::{Files, Read, Workflows};
+use super::commit_files::CommitFiles;
+use super::failure::{ExpansionError, failed_run};
+use super::pins::ActionPins;
+use super::runs::{ExpansionInputs, WorkflowSet, Workflows};
 use super::sources::Sources;
-use super::subject::{self, Subject};
+use super::subject::{self, EventCommit};
 use super::{merging, out_of_order, payloads, skip, trust, workflow_run};
 use crate::contexts::{self, needs};
 use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
@@ -24,12 +24,12 @@ pub(super) async fn read(
     state: &ClusterState,
     sources: &Sources,
     delivery: &Delivery,
-) -> Result<Read, Trouble> {
+) -> Result<ExpansionInputs, ExpansionError> {
     // The deliveries of a removed repository are removed with it. This node just has not applied that yet.
-    let gone = || Trouble::Outside("its repository was removed".to_owned());
+    let gone = || ExpansionError::Unavailable("its repository was removed".to_owned());
     let repo = state.repos.get(&delivery.repo).ok_or_else(gone)?;
     let mirrors = &sources.mirrors;
-    let url = mirrors.url_of(repo).map_err(Trouble::Outside)?;
+    let url = mirrors.url_of(repo).map_err(ExpansionError::Unavailable)?;
     DeliveryReader { state, sources, mirrors, delivery, repo, url, since: Instant::now() }.read().await
 }
 
@@ -54,17 +54,18 @@ struct WorkflowOrigin {
 }
 
 impl DeliveryReader<'_> {
-    async fn read(&self) -> Result<Read, Trouble> {
+    async fn read(&self) -> Result<ExpansionInputs, ExpansionError> {
         let Self { state, sources, mirrors, delivery, repo, since, .. } = *self;
         let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
         let mut event = (*delivery.event).clone();
         if self.builds_merge() {
-            event.merge = merging::on_base(mirrors, &event, source).await?.map(Arc::new).into();
+            event.merge = merging::find_merge_on_base(mirrors, &event, source).await?.map(Arc::new).into();
         }
-        let Subject { git_ref, commit, is_own } = subject::find(mirrors, &event, source, since).await?;
+        let EventCommit { git_ref, commit, is_own } =
+            subject::resolve(mirrors, &event, source, since).await?;
         event.commit = commit;
         if let Some(why) = self.why_outdated(&event).await? {
-            return Ok(Read { event, workflows: Workflows::Nothing(why), triggers: None });
+            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers: None });
         }
         let warning = self.complete_ref_and_payload(&mut event, git_ref);
         let WorkflowOrigin { commit, head, conflict } = self.resolve_origin(&mut event, is_own).await?;
@@ -74,11 +75,11 @@ impl DeliveryReader<'_> {
                 trust::verify(state, mirrors, repo, &event, source("", ""), default_ref.clone()).await?;
             event.verified = Some(Arc::new(verified)).into();
         }
-        let (files, reservation) = match sources.workflows(delivery.repo, &commit).await {
+        let (files, reservation) = match sources.read_workflows(delivery.repo, &commit).await {
             // Trying again would not help, so create a failed run that the person who pushed can see.
             Err(Error::TooLarge { path, why }) => {
-                let workflows = Workflows::Bad(failed(&path, &why).into());
-                return Ok(Read { event, workflows, triggers: None });
+                let workflows = Workflows::Unusable(failed_run(&path, &why).into());
+                return Ok(ExpansionInputs { event, workflows, triggers: None });
             }
             read => read?,
         };
@@ -87,13 +88,13 @@ impl DeliveryReader<'_> {
             _ => None,
         };
         if let Some(why) = self.why_skipped(&event).await? {
-            return Ok(Read { event, workflows: Workflows::Nothing(why), triggers });
+            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers });
         }
         let task = self.expand_task(event, files, &default_ref).await?;
         let event = task.event.clone();
-        let shared = published::shared(state, mirrors, &repo.name, &event);
-        let pins = Pins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
-        let around = AtCommit::new(
+        let shared = published::shared_repositories(state, mirrors, &repo.name, &event);
+        let pins = ActionPins::new(mirrors.clone(), Arc::new(sources.rules.in_force(state)), shared);
+        let commit_files = CommitFiles::new(
             mirrors.clone(),
             pins,
             delivery.repo,
@@ -103,12 +104,13 @@ impl DeliveryReader<'_> {
             head,
         );
         let (settings, searched) = (repo.trust.clone(), Arc::clone(&task.files));
-        let unknown_ids = spawn_blocking(move || trust::unknown_ids(&settings, &searched)).await;
+        let unknown_ids = spawn_blocking(move || trust::unknown_id_warnings(&settings, &searched)).await;
         let warnings =
             warning.map(|text| (None, text)).into_iter().chain(unknown_ids.unwrap_or_default()).collect();
-        let (around, isolation) = (Arc::new(around), sources.isolation.clone());
-        let files = Files { task, around, isolation, conflict, warnings, _room: reservation };
-        Ok(Read { event, workflows: Workflows::Files(files.into()), triggers })
+        let (commit_files, isolation) = (Arc::new(commit_files), sources.isolation.clone());
+        let files =
+            WorkflowSet { task, commit_files, isolation, conflict, warnings, _reservation: reservation };
+        Ok(ExpansionInputs { event, workflows: Workflows::Files(files.into()), triggers })
     }
 
     fn source(&self, git_ref: &str, commit: &str) -> Source {
@@ -131,7 +133,7 @@ impl DeliveryReader<'_> {
     /// Why the event must not run, if a later push to its ref was delivered first.
     async fn why_outdated(&self, event: &Event) -> Result<Option<String>, Error> {
         let Event { git_ref, commit, .. } = event;
-        for later in out_of_order::maybe_later(self.state, self.delivery, commit) {
+        for later in out_of_order::possibly_newer_commits(self.state, self.delivery, commit) {
             if self.mirrors.contains(self.delivery.repo, later, commit).await {
                 // After a force push that removes commits, the branch does point to this commit.
                 let is_outdated = self.current_commit(git_ref).await? != *commit;
@@ -151,7 +153,7 @@ impl DeliveryReader<'_> {
             return Ok(None);
         }
         let message = self.mirrors.message(self.delivery.repo, &event.commit).await?;
-        Ok(skip::asked(&message).map(|marker| format!("the message of {} says {marker}", event.commit)))
+        Ok(skip::find_marker(&message).map(|marker| format!("the message of {} says {marker}", event.commit)))
     }
 
     /// Gives the event its full ref and, if it follows a run, its payload. Returns a warning if no ref is left.
@@ -182,7 +184,7 @@ impl DeliveryReader<'_> {
         let is_untrusted = (event.has_foreign_head() || !is_own) && event.merge.is_none();
         let mut conflict = None;
         if self.builds_merge() && is_own && event.merge.is_none() {
-            match merging::trial(self.mirrors, event, source, self.since).await? {
+            match merging::try_merge(self.mirrors, event, source, self.since).await? {
                 Ok(merge) => event.merge = merge.map(Arc::new).into(),
                 Err(why) => conflict = Some(why),
             }
@@ -191,7 +193,7 @@ impl DeliveryReader<'_> {
             true => self.current_commit(&event.base_ref).await?,
             false => event.built().1.to_owned(),
         };
-        let head = subject::head(event, source, is_own);
+        let head = subject::pull_request_source(event, source, is_own);
         if !is_own {
             event.commit.clone_from(&commit);
         }
@@ -204,7 +206,7 @@ impl DeliveryReader<'_> {
         &self,
         event: &Event,
         pushed: &WorkflowFiles,
-    ) -> Result<Option<Triggers>, Trouble> {
+    ) -> Result<Option<Triggers>, ExpansionError> {
         let head = match self.current_commit(&event.git_ref).await {
             // The branch was deleted in the meantime.
             Err(Error::NoSuchCommit { .. }) => return Ok(None),
@@ -228,7 +230,7 @@ impl DeliveryReader<'_> {
         mut event: Event,
         files: WorkflowFiles,
         default_ref: &str,
-    ) -> Result<Expand, Trouble> {
+    ) -> Result<Expand, ExpansionError> {
         use EventKind::{RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
         let Self { state, sources, delivery, repo, .. } = *self;
         let requested = files.iter().find(|(path, _)| workflow::is_at(path, &delivery.only_path));
@@ -237,8 +239,8 @@ impl DeliveryReader<'_> {
         }
         let facts = Facts {
             variables: needs::variables(state, Some(delivery.repo)),
-            labels: contexts::labels(state),
-            ..contexts::of_repository(delivery.repo, repo)
+            labels: contexts::cluster_labels(state),
+            ..contexts::repository_facts(delivery.repo, repo)
         };
         if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun) {
             event.payload =

@@ -5,7 +5,7 @@ const MARKS: [&str; 5] = ["[skip ci]", "[ci skip]", "[no ci]", "[skip actions]",
 const TRAILERS: [&str; 2] = ["skip-checks:true", "skip-checks: true"];
 
 /// Returns the words that ask to skip the runs, if there are any.
-pub(super) fn asked(message: &str) -> Option<&'static str> {
+pub(super) fn find_marker(message: &str) -> Option<&'static str> {
     MARKS.into_iter().find(|mark| message.contains(mark)).or_else(|| trailer(message))
 }
 
@@ -38,7 +38,7 @@ mod tests {
             ("title\n\n\nbody\n\nskip-checks: true", None),
             ("skip-checks: true", None),
         ] {
-            assert_eq!(asked(message), wanted, "{message:?}");
+            assert_eq!(find_marker(message), wanted, "{message:?}");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use domain::RepoId;
 use git::{Error, Mirrors};
 
-use super::capacity::{Reservation, Room};
+use super::capacity::{ExpansionCapacity, Reservation};
 use crate::isolation::Isolation;
 use crate::isolation::tasks::WorkflowFiles;
 use crate::published::Rules;
@@ -17,24 +17,24 @@ pub struct Sources {
     /// Which actions of other repositories may be used.
     pub(super) rules: Arc<Rules>,
     pub(super) isolation: Isolation,
-    pub(super) room: Arc<Room>,
+    pub(super) capacity: Arc<ExpansionCapacity>,
 }
 
 impl Sources {
     #[must_use]
     pub fn new(mirrors: Mirrors, rules: Arc<Rules>, isolation: Isolation) -> Self {
-        Self { mirrors, rules, isolation, room: Arc::default() }
+        Self { mirrors, rules, isolation, capacity: Arc::default() }
     }
 
-    /// Reads the workflow files of a commit once there is room. They keep their room until the reservation is dropped.
-    pub(super) async fn workflows(
+    /// Waits for capacity, then reads the workflow files of a commit. Hold the reservation as long as the files.
+    pub(super) async fn read_workflows(
         &self,
         repo: RepoId,
         commit: &str,
     ) -> Result<(WorkflowFiles, Reservation), Error> {
-        let most = self.room.reserve(repo).await;
+        let reservation = self.capacity.reserve(repo).await;
         let files = self.mirrors.read_workflows(repo, commit).await?;
         let bytes = files.iter().map(|(_, bytes)| bytes.len()).sum();
-        Ok((files.into(), most.reduced_to(bytes)))
+        Ok((files.into(), reservation.reduced_to(bytes)))
     }
 }

@@ -6,9 +6,9 @@ use domain::{Event, EventKind};
 use git::{Error, Mirrors, Point, Source, is_commit_id};
 use workflow::contexts;
 
-use super::failure::{self, Trouble};
+use super::failure::{self, ExpansionError};
 
-pub(super) struct Subject {
+pub(super) struct EventCommit {
     /// The full ref, which contains the commit. Empty if only the commit is known.
     pub git_ref: String,
     pub commit: String,
@@ -16,12 +16,12 @@ pub(super) struct Subject {
     pub is_own: bool,
 }
 
-pub(super) async fn find(
+pub(super) async fn resolve(
     mirrors: &Mirrors,
     event: &Event,
     source: impl Fn(&str, &str) -> Source,
     since: Instant,
-) -> Result<Subject, Trouble> {
+) -> Result<EventCommit, ExpansionError> {
     let named = source(&event.git_ref, &event.commit);
     if let Some(merge) = &*event.merge {
         // The pull request is merged, so its head is not built, and need not exist any more.
@@ -30,25 +30,29 @@ pub(super) async fn find(
             Err(Error::NoSuchCommit { .. }) => merge.commit.clone(),
             found => found?.commit,
         };
-        return Ok(Subject { git_ref: event.git_ref.clone(), commit, is_own: true });
+        return Ok(EventCommit { git_ref: event.git_ref.clone(), commit, is_own: true });
     }
     if event.kind.is_of_pull_request() {
-        return of_pull_request(mirrors, event, &named).await;
+        return resolve_pull_request(mirrors, event, &named).await;
     }
     if matches!(event.kind, EventKind::Deployment | EventKind::DeploymentStatus) {
-        return of_deployment(mirrors, &named, since).await;
+        return resolve_deployment(mirrors, &named, since).await;
     }
     let Point { git_ref, commit } = match event.commit.is_empty() || event.kind.is_of_default_branch() {
         true => mirrors.ensure(&named).await?,
         false => mirrors.ensure_on_ref(&named).await?,
     };
-    Ok(Subject { git_ref, commit, is_own: true })
+    Ok(EventCommit { git_ref, commit, is_own: true })
 }
 
 /// If a pull request claims to come from the repository itself, its commit must be on one of the repository's
 /// branches. Otherwise it may be a stranger's commit. Once the pull request is closed, its branch may be gone, so its
 /// runs use the workflow files of the target branch.
-async fn of_pull_request(mirrors: &Mirrors, event: &Event, named: &Source) -> Result<Subject, Trouble> {
+async fn resolve_pull_request(
+    mirrors: &Mirrors,
+    event: &Event,
+    named: &Source,
+) -> Result<EventCommit, ExpansionError> {
     let Point { git_ref, commit } = mirrors.ensure(named).await?;
     let is_own = event.has_foreign_head() || mirrors.is_seen(named, &commit).await?;
     if !event.has_foreign_head() && !failure::is_closed(event) {
@@ -64,11 +68,15 @@ async fn of_pull_request(mirrors: &Mirrors, event: &Event, named: &Source) -> Re
             }
         }
     }
-    Ok(Subject { git_ref, commit, is_own })
+    Ok(EventCommit { git_ref, commit, is_own })
 }
 
 /// Services also deploy pull requests of strangers, and may pair any commit with any ref.
-async fn of_deployment(mirrors: &Mirrors, named: &Source, since: Instant) -> Result<Subject, Trouble> {
+async fn resolve_deployment(
+    mirrors: &Mirrors,
+    named: &Source,
+    since: Instant,
+) -> Result<EventCommit, ExpansionError> {
     let commit = mirrors.ensure(named).await?.commit;
     if !mirrors.is_seen(named, &commit).await? {
         return Err(on_no_branch(&commit));
@@ -84,16 +92,20 @@ async fn of_deployment(mirrors: &Mirrors, named: &Source, since: Instant) -> Res
         None | Some(Err(Error::NoSuchCommit { .. })) => String::new(),
         Some(found) => found?.git_ref,
     };
-    Ok(Subject { git_ref, commit, is_own: true })
+    Ok(EventCommit { git_ref, commit, is_own: true })
 }
 
-fn on_no_branch(commit: &str) -> Trouble {
-    Trouble::Missing(format!("{commit} was found on no branch of the repository"))
+fn on_no_branch(commit: &str) -> ExpansionError {
+    ExpansionError::Missing(format!("{commit} was found on no branch of the repository"))
 }
 
 /// Where the head of a pull request is, if the runs do not use it: `paths` filters do. If the forge has other refs
 /// for pull requests, the commit is found by its id.
-pub(super) fn head(event: &Event, source: impl Fn(&str, &str) -> Source, is_own: bool) -> Option<Source> {
+pub(super) fn pull_request_source(
+    event: &Event,
+    source: impl Fn(&str, &str) -> Source,
+    is_own: bool,
+) -> Option<Source> {
     if !is_own {
         return Some(source(&event.git_ref, &event.commit));
     }

@@ -37,7 +37,7 @@ pub(super) async fn verify(
 
 /// Warnings for the workflow files that seem to use an id of the forge which nobody has registered, with their paths.
 /// Blocks while it searches the files.
-pub(super) fn unknown_ids(
+pub(super) fn unknown_id_warnings(
     trust: &TrustSettings,
     files: &[(String, Vec<u8>)],
 ) -> Vec<(Option<String>, String)> {

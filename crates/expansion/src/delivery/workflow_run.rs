@@ -5,12 +5,12 @@ use domain::{ClusterState, Event, EventKind, Outcome, RunId};
 use serde_json::json;
 use workflow::contexts;
 
-/// The payload for the run `cause`. `told` is the event's own payload, which names the action. Empty if the
+/// The payload for the run `cause`. `event_payload` is the event's own payload, which names the action. Empty if the
 /// run has been deleted.
-pub(super) fn payload(state: &ClusterState, cause: RunId, told: &str) -> String {
+pub(super) fn payload(state: &ClusterState, cause: RunId, event_payload: &str) -> String {
     let Some(run) = state.runs.get(&cause) else { return String::new() };
     // Describe the run as it was at the time of the event. It may have ended since.
-    let requested = told.contains("requested");
+    let requested = event_payload.contains("requested");
     let action = if requested { "requested" } else { "completed" };
     let conclusion = run.outcome.filter(|_| !requested).map(|outcome| match outcome {
         Outcome::Succeeded => "success",
@@ -20,8 +20,8 @@ pub(super) fn payload(state: &ClusterState, cause: RunId, told: &str) -> String 
         Outcome::Failed | Outcome::Lost => "failure",
     });
     // The id and number that the run's own jobs saw.
-    let facts = crate::contexts::known(None, cause, run, state.first_runs.get(&cause));
-    let of_run = json!({
+    let facts = crate::contexts::run_facts(None, cause, run, state.first_runs.get(&cause));
+    let workflow_run = json!({
         "id": facts.run_id.parse::<u64>().map_or_else(|_| json!(facts.run_id), |number| json!(number)),
         "name": &*run.name,
         "display_title": &*run.title,
@@ -35,7 +35,7 @@ pub(super) fn payload(state: &ClusterState, cause: RunId, told: &str) -> String 
         "head_sha": run.event.commit,
         "actor": { "login": run.event.sender },
     });
-    json!({ "action": action, "workflow_run": of_run, "workflow": { "name": &*run.name, "path": &*run.path } }).to_string()
+    json!({ "action": action, "workflow_run": workflow_run, "workflow": { "name": &*run.name, "path": &*run.path } }).to_string()
 }
 
 /// The run's branch, as GitHub defines it: the head branch for a pull request, the tag's name for a tag.

@@ -37,8 +37,8 @@ fn limit_self() -> io::Result<()> {
     // process rather than the node. Some sandboxes refuse it, and the limit works without it.
     drop(fs::write("/proc/self/oom_score_adj", "1000"));
     // The binary and its libraries count as address space, too.
-    lower(Resource::As, mapped_bytes()? + (MAX_MEMORY_MIB << 20))?;
-    lower(Resource::Cpu, MAX_CPU_SECONDS)?;
+    lower_limit(Resource::As, mapped_bytes()? + (MAX_MEMORY_MIB << 20))?;
+    lower_limit(Resource::Cpu, MAX_CPU_SECONDS)?;
     // Whoever can push must not be able to fill the disk with core dumps.
     Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
 }
@@ -51,19 +51,19 @@ fn mapped_bytes() -> io::Result<u64> {
 }
 
 /// Keeps a lower limit that the node already has.
-fn lower(resource: Resource, limit: u64) -> io::Result<()> {
+fn lower_limit(resource: Resource, limit: u64) -> io::Result<()> {
     let Rlimit { current, maximum } = getrlimit(resource);
     let current = Some(current.map_or(limit, |current| current.min(limit)));
     Ok(setrlimit(resource, Rlimit { current, maximum })?)
 }
 
 fn perform(task: impl Task) -> io::Result<()> {
-    let node = Node::default();
+    let node = RemoteRepository::default();
     let output = task.perform(&node);
     if let Some(error) = node.error.take() {
         return Err(error);
     }
-    match messages::excess(&output) {
+    match messages::oversize(&output) {
         Some(bytes) => send(&Request::TooLarge(bytes)),
         None => send(&Request::Done).and_then(|()| send(&output)),
     }
@@ -71,35 +71,35 @@ fn perform(task: impl Task) -> io::Result<()> {
 
 fn send<T: Serialize>(value: &T) -> io::Result<()> {
     let mut output = io::stdout().lock();
-    output.write_all(&messages::frame(value)?)?;
+    output.write_all(&messages::encode_frame(value)?)?;
     output.flush()
 }
 
 fn receive<T: DeserializeOwned>() -> io::Result<T> {
     let (mut input, mut header) = (io::stdin().lock(), Header::default());
     input.read_exact(&mut header)?;
-    let mut bytes = messages::buffer(header)?;
+    let mut bytes = messages::allocate_buffer(header)?;
     input.read_exact(&mut bytes)?;
-    messages::value(&bytes)
+    messages::decode_value(&bytes)
 }
 
 /// The repository, as the node answers for it.
 #[derive(Default)]
-struct Node {
-    /// Every workflow with a path filter asks for them.
+struct RemoteRepository {
+    /// The changed paths, cached because every workflow with a path filter needs them.
     changed: OnceCell<Option<Vec<String>>>,
     /// A lookup failed, so the output is wrong.
     error: RefCell<Option<io::Error>>,
 }
 
-impl Node {
+impl RemoteRepository {
     fn ask<T: DeserializeOwned>(&self, lookup: Lookup) -> Option<T> {
         let answer = send(&Request::Lookup(lookup)).and_then(|()| receive());
         answer.map_err(|error| self.error.replace(Some(error))).ok()
     }
 }
 
-impl Files for Node {
+impl Files for RemoteRepository {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
         self.ask(Lookup::File(uses.to_owned()))?
     }
@@ -117,7 +117,7 @@ impl Files for Node {
     }
 }
 
-impl Repository for Node {
+impl Repository for RemoteRepository {
     fn changed(&self) -> Option<Vec<String>> {
         self.changed.get_or_init(|| self.ask(Lookup::Changed)?).clone()
     }

@@ -35,11 +35,11 @@ impl Lookup {
     /// The frame with the answer. Blocking.
     pub(super) fn answer(&self, repository: &dyn Repository) -> io::Result<Vec<u8>> {
         match self {
-            Self::File(uses) => frame(&repository.file(uses)),
-            Self::Pin(at) => frame(&repository.pin(at)),
-            Self::RemoteFile(source, path) => frame(&repository.remote_file(source, path)),
-            Self::PrefersJavascript(at) => frame(&repository.prefers_javascript(at)),
-            Self::Changed => frame(&repository.changed()),
+            Self::File(uses) => encode_frame(&repository.file(uses)),
+            Self::Pin(at) => encode_frame(&repository.pin(at)),
+            Self::RemoteFile(source, path) => encode_frame(&repository.remote_file(source, path)),
+            Self::PrefersJavascript(at) => encode_frame(&repository.prefers_javascript(at)),
+            Self::Changed => encode_frame(&repository.changed()),
         }
     }
 }
@@ -47,12 +47,12 @@ impl Lookup {
 /// The length of a frame's value.
 pub(super) type Header = [u8; 4];
 
-/// The size of a value, if it fits into no frame.
-pub(super) fn excess<T: Serialize>(value: &T) -> Option<u64> {
+/// The size of a value, if it is too large for a frame.
+pub(super) fn oversize<T: Serialize>(value: &T) -> Option<u64> {
     Some(codec::size_of(value)).filter(|bytes| *bytes > codec::MAX_BYTES as u64)
 }
 
-pub(super) fn frame<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
+pub(super) fn encode_frame<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     let mut bytes = Header::default().to_vec();
     codec::encode_into(value, &mut bytes)?;
     let (header, value) = bytes.split_at_mut(size_of::<Header>());
@@ -60,14 +60,14 @@ pub(super) fn frame<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Room for the value that follows this header.
-pub(super) fn buffer(header: Header) -> io::Result<Vec<u8>> {
+/// Allocates a buffer for the value that follows this header.
+pub(super) fn allocate_buffer(header: Header) -> io::Result<Vec<u8>> {
     match u32::from_le_bytes(header) as usize {
         length if length <= codec::MAX_BYTES => Ok(vec![0; length]),
         length => Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of {length} bytes"))),
     }
 }
 
-pub(super) fn value<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+pub(super) fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     Ok(codec::decode(bytes, codec::MAX_BYTES)?)
 }

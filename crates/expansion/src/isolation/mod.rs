@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use crate::traced::spawn_blocking;
-use process::{Conversation, Ending};
+use process::{ChildOutcome, TaskSession};
 use tasks::{AnyTask, Repository, Task};
 
 pub use child::serve;
@@ -21,10 +21,10 @@ pub use child::serve;
 /// The only argument with which a program is started as the child. It must then call [`serve`].
 pub const CHILD_ARGUMENT: &str = "--expander";
 
-/// What a child may use.
+/// The resource limits of a child.
 const MAX_MEMORY_MIB: u64 = 512;
 const MAX_CPU_SECONDS: u64 = 30;
-/// Children of one [`Isolation`] at the same time.
+/// Maximum number of concurrent children of one [`Isolation`].
 const MAX_CHILDREN: usize = 4;
 
 type SharedRepository = Arc<dyn Repository + Send + Sync>;
@@ -38,18 +38,18 @@ pub struct Isolation {
 #[derive(Debug)]
 struct Children {
     program: PathBuf,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 /// Why a task has no output. The texts are shown to users.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Not the task's fault.
+    /// This node has a problem. The task may succeed later.
     #[error("cannot start a process to read workflow files: {0}")]
     Start(std::io::Error),
     #[error("the process that read the workflow files {0}")]
     Crashed(Crash),
-    /// The task or its output.
+    /// The task or its output is too large to send.
     #[error("it takes {0} bytes, the limit is {limit}", limit = codec::MAX_BYTES)]
     TooLarge(u64),
 }
@@ -71,7 +71,7 @@ pub enum Crash {
 impl Crash {
     /// The pauses before further tries. The kernel kills a child first when a build has taken all memory, and that
     /// passes.
-    const fn pauses(self) -> &'static [Duration] {
+    const fn retry_delays(self) -> &'static [Duration] {
         const KILLED: &[Duration] =
             &[Duration::from_secs(1), Duration::from_secs(10), Duration::from_secs(60)];
         match self {
@@ -86,7 +86,7 @@ impl Isolation {
     /// Runs each task in a new process of this program.
     #[must_use]
     pub fn in_children(program: &Path) -> Self {
-        let children = Children { program: program.to_owned(), places: Semaphore::new(MAX_CHILDREN) };
+        let children = Children { program: program.to_owned(), permits: Semaphore::new(MAX_CHILDREN) };
         Self { children: Some(Arc::new(children)) }
     }
 
@@ -97,17 +97,17 @@ impl Isolation {
             let output = spawn_blocking(move || task.perform(&*repository));
             return output.await.map_err(|_| Error::Crashed(Crash::Unexpected));
         };
-        let mut conversation = Conversation::new(encoded(task.into()).await?, repository);
+        let mut session = TaskSession::new(encode_task(task.into()).await?, repository);
         let mut crashes = 0;
         loop {
-            let place = children.places.acquire().await;
-            let ending = conversation.with_new_child(&children.program).await;
-            drop(place);
-            match ending {
-                Ok(Ending::Output(output)) => return Ok(output),
-                Ok(Ending::SlowLookup(lookup)) => conversation.finish(lookup).await?,
-                Err(Error::Crashed(crash)) if crashes < crash.pauses().len() => {
-                    tokio::time::sleep(crash.pauses()[crashes]).await;
+            let permit = children.permits.acquire().await;
+            let outcome = session.run_in_new_child(&children.program).await;
+            drop(permit);
+            match outcome {
+                Ok(ChildOutcome::Output(output)) => return Ok(output),
+                Ok(ChildOutcome::SlowLookup(lookup)) => session.await_slow_lookup(lookup).await?,
+                Err(Error::Crashed(crash)) if crashes < crash.retry_delays().len() => {
+                    tokio::time::sleep(crash.retry_delays()[crashes]).await;
                     crashes += 1;
                 }
                 Err(error) => return Err(error),
@@ -116,11 +116,11 @@ impl Isolation {
     }
 }
 
-/// On a blocking thread, because a task may have megabytes.
-async fn encoded(task: AnyTask) -> Result<Vec<u8>, Error> {
-    let frame = spawn_blocking(move || match messages::excess(&task) {
+/// Encodes on a blocking thread, because a task may be megabytes large.
+async fn encode_task(task: AnyTask) -> Result<Vec<u8>, Error> {
+    let frame = spawn_blocking(move || match messages::oversize(&task) {
         Some(bytes) => Err(Error::TooLarge(bytes)),
-        None => messages::frame(&task).map_err(Error::Start),
+        None => messages::encode_frame(&task).map_err(Error::Start),
     });
     frame.await.map_err(|_| Error::Crashed(Crash::Unexpected))?
 }

@@ -21,15 +21,15 @@ use crate::traced::spawn_blocking;
 /// A child waits this long for a lookup. It is then killed, and started again when the answer is there, so that a
 /// slow git server keeps no other task from running.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for all its lookups together. Otherwise many that are a little faster would look like a child that hangs.
-const LOOKUPS_TIMEOUT: Duration = Duration::from_secs(60);
-/// For a child that neither ends nor uses its processor time.
+/// Limits the total time of a child's lookups. Otherwise many slow ones would look like a child that hangs.
+const TOTAL_LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Ends a child that hangs without using processor time.
 const CHILD_TIMEOUT: Duration = Duration::from_secs(240);
 /// Bytes of a child's error output that are kept.
-const MAX_ERRORS: u64 = 4096;
+const MAX_STDERR_BYTES: u64 = 4096;
 
-/// One task, for as many children as it needs.
-pub(super) struct Conversation {
+/// Runs one task, and keeps slow answers across restarts of the child.
+pub(super) struct TaskSession {
     /// The frame with the task.
     task: Vec<u8>,
     repository: SharedRepository,
@@ -37,7 +37,7 @@ pub(super) struct Conversation {
     answers: Vec<(Lookup, Vec<u8>)>,
 }
 
-pub(super) enum Ending<T> {
+pub(super) enum ChildOutcome<T> {
     Output(T),
     SlowLookup(SlowLookup),
 }
@@ -48,16 +48,16 @@ pub(super) struct SlowLookup {
     answer: JoinHandle<io::Result<Vec<u8>>>,
 }
 
-impl Conversation {
+impl TaskSession {
     pub(super) fn new(task: Vec<u8>, repository: SharedRepository) -> Self {
         Self { task, repository, answers: Vec::new() }
     }
 
     /// The child has ended when this returns.
-    pub(super) async fn with_new_child<T: DeserializeOwned>(
+    pub(super) async fn run_in_new_child<T: DeserializeOwned>(
         &self,
         program: &Path,
-    ) -> Result<Ending<T>, Error> {
+    ) -> Result<ChildOutcome<T>, Error> {
         let mut command = Command::new(program);
         command.arg0("troupe").arg(CHILD_ARGUMENT).kill_on_drop(true);
         // In a group of its own, it does not get the Ctrl-C that is meant for the node.
@@ -68,16 +68,18 @@ impl Conversation {
         else {
             return Err(Error::Start(io::ErrorKind::BrokenPipe.into()));
         };
-        let talk = async {
-            let ending = timeout(CHILD_TIMEOUT, self.talk(input, output)).await;
-            // It fails if the child has ended. Its status then stays what it was.
+        let exchange = async {
+            let outcome = timeout(CHILD_TIMEOUT, self.exchange_frames(input, output)).await;
+            // Killing fails if the child has already exited. Its exit status is then unchanged.
             drop(child.start_kill());
-            (ending, child.wait().await)
+            (outcome, child.wait().await)
         };
-        let ((ending, status), errors) = tokio::join!(talk, beginning(errors));
-        let (crash, error) = match ending {
-            Ok(Ok(ending)) => return ending,
-            Ok(Err(error)) => (crash(status.as_ref().ok().filter(|_| has_ended(&error)), &errors), error),
+        let ((outcome, status), errors) = tokio::join!(exchange, read_prefix(errors));
+        let (crash, error) = match outcome {
+            Ok(Ok(outcome)) => return outcome,
+            Ok(Err(error)) => {
+                (classify_crash(status.as_ref().ok().filter(|_| has_ended(&error)), &errors), error)
+            }
             Err(elapsed) => (Crash::Time, elapsed.into()),
         };
         let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
@@ -86,24 +88,27 @@ impl Conversation {
     }
 
     /// Waits for the answer, and keeps it for the next child. Git has its own time limit.
-    pub(super) async fn finish(&mut self, SlowLookup { lookup, answer }: SlowLookup) -> Result<(), Error> {
+    pub(super) async fn await_slow_lookup(
+        &mut self,
+        SlowLookup { lookup, answer }: SlowLookup,
+    ) -> Result<(), Error> {
         let answer = answer.await.map_err(|_| Error::Crashed(Crash::Unexpected))?;
         self.answers.push((lookup, answer.map_err(Error::Start)?));
         Ok(())
     }
 
-    /// The outer error means that the child broke off.
-    async fn talk<T: DeserializeOwned>(
+    /// The outer error means that the connection to the child failed.
+    async fn exchange_frames<T: DeserializeOwned>(
         &self,
         mut input: impl AsyncWrite + Unpin,
         mut output: impl AsyncRead + Unpin,
-    ) -> io::Result<Result<Ending<T>, Error>> {
+    ) -> io::Result<Result<ChildOutcome<T>, Error>> {
         input.write_all(&self.task).await?;
-        let mut left = LOOKUPS_TIMEOUT;
+        let mut left = TOTAL_LOOKUP_TIMEOUT;
         loop {
             let lookup = match receive(&mut output).await? {
                 Request::Lookup(lookup) => lookup,
-                Request::Done => return Ok(Ok(Ending::Output(receive(&mut output).await?))),
+                Request::Done => return Ok(Ok(ChildOutcome::Output(receive(&mut output).await?))),
                 Request::TooLarge(bytes) => return Ok(Err(Error::TooLarge(bytes))),
             };
             if let Some((_, answer)) = self.answers.iter().find(|(known, _)| *known == lookup) {
@@ -117,7 +122,7 @@ impl Conversation {
             left = left.saturating_sub(began.elapsed());
             match answered {
                 Ok(answer) => input.write_all(&answer??).await?,
-                Err(_) => return Ok(Ok(Ending::SlowLookup(SlowLookup { lookup, answer }))),
+                Err(_) => return Ok(Ok(ChildOutcome::SlowLookup(SlowLookup { lookup, answer }))),
             }
         }
     }
@@ -126,18 +131,18 @@ impl Conversation {
 async fn receive<T: DeserializeOwned>(output: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
     let mut header = Header::default();
     output.read_exact(&mut header).await?;
-    let mut bytes = messages::buffer(header)?;
+    let mut bytes = messages::allocate_buffer(header)?;
     output.read_exact(&mut bytes).await?;
-    messages::value(&bytes)
+    messages::decode_value(&bytes)
 }
 
 /// Reads to the end, so that the child never blocks, and keeps the beginning.
-async fn beginning(mut errors: impl AsyncRead + Unpin) -> String {
-    let mut kept = Vec::new();
+async fn read_prefix(mut errors: impl AsyncRead + Unpin) -> String {
+    let mut prefix = Vec::new();
     // What was read before an error is still of use.
-    drop((&mut errors).take(MAX_ERRORS).read_to_end(&mut kept).await);
+    drop((&mut errors).take(MAX_STDERR_BYTES).read_to_end(&mut prefix).await);
     drop(tokio::io::copy(&mut errors, &mut tokio::io::sink()).await);
-    String::from_utf8_lossy(&kept).trim().to_owned()
+    String::from_utf8_lossy(&prefix).trim().to_owned()
 }
 
 /// After other errors the child still ran, so its status only shows that the node has killed it.
@@ -146,7 +151,7 @@ fn has_ended(error: &io::Error) -> bool {
 }
 
 /// Rust's runtime aborts for both memory and stack. Only its message tells them apart.
-fn crash(status: Option<&ExitStatus>, errors: &str) -> Crash {
+fn classify_crash(status: Option<&ExitStatus>, errors: &str) -> Crash {
     if errors.contains("memory allocation of") {
         Crash::Memory
     } else if errors.contains("has overflowed its stack") {

@@ -77,11 +77,11 @@ impl Task for Expand {
             Occasion { event, only_path, facts, files: repository, changed: &|| repository.changed() };
         let runs = workflow::expand(files, &occasion, &mut Mint { release: *release });
         // Before release 0.3, one large run would make the command for all of them too large.
-        let most = domain::limits::spec_bytes(*release);
+        let limit = domain::limits::spec_bytes(*release);
         let small_enough = |run: NewRun| match run.specs.iter().map(|spec| spec.0.len()).sum::<usize>() {
-            bytes if bytes > most => {
+            bytes if bytes > limit => {
                 let why = format!(
-                    "{}: the run takes {bytes} bytes, the limit is {most} until all nodes have release 0.3",
+                    "{}: the run takes {bytes} bytes, the limit is {limit} until all nodes have release 0.3",
                     run.path
                 );
                 NewRun::failed(run.id, run.path, why)

@@ -152,7 +152,7 @@ fn outputs_of_called_workflows_cannot_multiply_a_long_text() {
     let needs = |count: usize| {
         let expressions = (0..count).map(|n| (format!("o{n}"), "${{ inputs.a }}".to_owned())).collect();
         let outputs = Outputs::Call { expressions, contexts: contexts.clone(), jobs: Vec::new() };
-        let needs = Needs(vec![Needed { name: "c".to_owned(), result: None, outputs }]);
+        let needs = Needs(vec![NeededJob { name: "c".to_owned(), result: None, outputs }]);
         needs.evaluate(&Event::of(EventKind::Push), &Facts::default()).map(drop)
     };
     assert_eq!(needs(250), Ok(()));

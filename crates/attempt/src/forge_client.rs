@@ -10,18 +10,18 @@ use notify::http::{beginning, check_literal, client, innermost};
 use reqwest::Client;
 
 /// Maximum bytes read of the answer to a status. Enough for the error message.
-const MAX_ANSWER_BYTES: usize = 16 * 1024;
+const MAX_STATUS_RESPONSE_BYTES: usize = 16 * 1024;
 /// Maximum bytes read of an answer whose content is needed.
-const MAX_ASKED_BYTES: usize = 32 << 20;
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Post {
+pub struct ForgeClient {
     client: Client,
 }
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct ForgeResponse {
     /// What to do next.
     pub next: Next,
     /// Why the request must be repeated, if it must.
@@ -32,26 +32,26 @@ pub struct Answer {
     pub link: Option<String>,
 }
 
-impl Post {
-    /// `patience` is the time limit for each request.
+impl ForgeClient {
+    /// `timeout` is the time limit for each request.
     ///
     /// # Errors
     /// The certificates of this machine cannot be read.
-    pub fn new(patience: Duration) -> Result<Self, reqwest::Error> {
-        Ok(Self { client: client(patience)? })
+    pub fn new(timeout: Duration) -> Result<Self, reqwest::Error> {
+        Ok(Self { client: client(timeout)? })
     }
 
-    pub async fn send(&self, forge: Forge, request: Request) -> Answer {
-        self.exchange(forge, request, MAX_ANSWER_BYTES).await.0
+    pub async fn send(&self, forge: Forge, request: Request) -> ForgeResponse {
+        self.exchange(forge, request, MAX_STATUS_RESPONSE_BYTES).await.0
     }
 
     /// Sends a request and returns the body of the answer.
-    pub async fn ask(&self, forge: Forge, request: Request) -> (Answer, Vec<u8>) {
-        self.exchange(forge, request, MAX_ASKED_BYTES).await
+    pub async fn fetch(&self, forge: Forge, request: Request) -> (ForgeResponse, Vec<u8>) {
+        self.exchange(forge, request, MAX_RESPONSE_BYTES).await
     }
 
-    async fn exchange(&self, forge: Forge, request: Request, most: usize) -> (Answer, Vec<u8>) {
-        let unsent = |next, why| (Answer { next, why, code: 0, link: None }, Vec::new());
+    async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
+        let unsent = |next, why| (ForgeResponse { next, why, code: 0, link: None }, Vec::new());
         if let Err(refused) = check_literal(&request.url).await {
             let next = Next::Never { why: refused.to_string() };
             return unsent(next, String::new());
@@ -68,11 +68,11 @@ impl Post {
             Ok(answer) => {
                 let code = answer.status().as_u16();
                 let headers = Headers(answer.headers().clone());
-                let body = beginning(answer, most).await;
+                let body = beginning(answer, limit).await;
                 let now = clock::now().0 / 1000;
                 let next = next(forge, code, &headers, &body, now);
                 let link = forge::Headers::get(&headers, "link").map(str::to_owned);
-                (Answer { next, why: format!("the server answered {code}"), code, link }, body)
+                (ForgeResponse { next, why: format!("the server answered {code}"), code, link }, body)
             }
             Err(error) => unsent(Next::Again { after_seconds: 0 }, innermost(&error)),
         }

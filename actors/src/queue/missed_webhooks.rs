@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use attempt::post::Post;
+use attempt::forge_client::ForgeClient;
 use common::Backoff;
 use domain::{Fence, Repo, RepoId, StatusApi};
 use expansion::contexts::urls::name_at_forge;
@@ -19,148 +19,162 @@ use secrets::Purpose;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
+use super::QueueContext;
 
 /// Pause before the next check of a repository whose token may not manage webhooks, and before an event is
 /// requested that the forge refused to send.
-const UNUSABLE_PAUSE: Duration = Duration::from_secs(24 * 3600);
+const REFUSED_DELAY: Duration = Duration::from_secs(24 * 3600);
 /// The first check comes this many times earlier than later ones, because there was no leader until now.
 const FIRST_CHECK_DIVISOR: u32 = 10;
 /// A repository that misses nothing is checked up to this many times less often.
-const MAX_PAUSE_FACTOR: u32 = 12;
+const MAX_INTERVAL_FACTOR: u32 = 12;
 /// Maximum pages of attempts read, and events requested again, in one check.
 const MAX_PAGES: usize = 20;
 const MAX_RESENT: usize = 100;
 /// The longest delay between two requests for the same event, as a multiple of the check interval.
 const MAX_RESEND_FACTOR: u32 = 32;
 
-/// When to check a repository next, and the pause after that.
-struct Turn {
+/// The schedule and progress of the checks of one repository.
+struct RepoCheck {
     next: Instant,
     pause: Duration,
     /// When each event may be requested again.
     due: HashMap<String, Instant>,
     /// The newest attempt at a check that found nothing missed. Older ones need not be read again.
-    settled: u64,
+    checked_up_to: u64,
     /// The version of the repository's settings that this is about.
     version: Fence,
 }
 
-pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let post = Post::new(shared.options.outbox.patience)?;
-    let every = shared.options.missed_every;
+pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let client = ForgeClient::new(queue.options.outbox.patience)?;
+    let interval = queue.options.missed_every;
     // Frequent enough for a forge that asks for a short pause, as GitLab does after five requests in a
     // minute.
-    let mut tick = interval_at(Instant::now() + every / FIRST_CHECK_DIVISOR, every / FIRST_CHECK_DIVISOR);
+    let mut tick =
+        interval_at(Instant::now() + interval / FIRST_CHECK_DIVISOR, interval / FIRST_CHECK_DIVISOR);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut turns = HashMap::<RepoId, Turn>::new();
+    let mut checks = HashMap::<RepoId, RepoCheck>::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
             _ = tick.tick() => {}
         }
-        let state = shared.replica.state();
-        turns.retain(|repo, _| state.repos.contains(repo));
+        let state = queue.replica.state();
+        checks.retain(|repo, _| state.repos.contains(repo));
         let repos: Vec<_> = state.repos.iter().filter(|(_, repo)| repo.access.status.is_some()).collect();
         for (id, repo) in repos {
             let now = Instant::now();
             let version = repo.version;
-            let first = || Turn { next: now, pause: every, due: HashMap::new(), settled: 0, version };
-            let turn = turns.entry(*id).or_insert_with(first);
-            if turn.version != version {
-                // The token may be another.
-                *turn = first();
+            let first =
+                || RepoCheck { next: now, pause: interval, due: HashMap::new(), checked_up_to: 0, version };
+            let check = checks.entry(*id).or_insert_with(first);
+            if check.version != version {
+                // The token may have changed.
+                *check = first();
             }
-            if turn.next > now {
+            if check.next > now {
                 continue;
             }
-            let Some(asked) = stop.run_until_cancelled(ask(&shared, &post, repo, turn)).await else {
+            let Some(result) = stop.run_until_cancelled(resend_missed(&queue, &client, repo, check)).await
+            else {
                 return Ok(());
             };
-            turn.pause = match asked {
-                Ok(0) => Backoff::new(every, every * MAX_PAUSE_FACTOR).next(Some(turn.pause)),
+            check.pause = match result {
+                Ok(0) => Backoff::new(interval, interval * MAX_INTERVAL_FACTOR).next(Some(check.pause)),
                 Ok(count) => {
                     tracing::info!(repository = %repo.name, count, "asked the forge to resend webhooks");
-                    every
+                    interval
                 }
-                Err(Refused::Later(why, pause)) => {
+                Err(CheckError::Temporary(why, pause)) => {
                     tracing::debug!(repository = %repo.name, why, "failed to check for missed webhooks");
-                    if pause.is_zero() { every } else { pause }
+                    if pause.is_zero() { interval } else { pause }
                 }
-                Err(Refused::Never(why)) => {
+                Err(CheckError::Permanent(why)) => {
                     tracing::info!(repository = %repo.name, why, "not checking for missed webhooks today");
-                    UNUSABLE_PAUSE
+                    REFUSED_DELAY
                 }
             };
-            turn.next = Instant::now() + turn.pause;
+            check.next = Instant::now() + check.pause;
         }
     }
 }
 
-enum Refused {
+enum CheckError {
     /// Worth trying again after this time.
-    Later(String, Duration),
+    Temporary(String, Duration),
     /// Fails until somebody changes the settings.
-    Never(String),
+    Permanent(String),
 }
 
 /// Requests the missed webhooks of a repository again. Returns how many.
-async fn ask(shared: &Shared, post: &Post, repo: &Repo, turn: &mut Turn) -> Result<usize, Refused> {
-    let options = shared.outbox();
+async fn resend_missed(
+    queue: &QueueContext,
+    client: &ForgeClient,
+    repo: &Repo,
+    check: &mut RepoCheck,
+) -> Result<usize, CheckError> {
+    let options = queue.notify_settings();
     let Some(StatusApi { forge, api_url, token }) = &repo.access.status else { return Ok(0) };
     let Some(forge) = Forge::ALL.into_iter().find(|known| known.as_str() == forge) else { return Ok(0) };
     let token = options.vault.open(repo.name.as_str(), Purpose::Statuses, &token.0);
-    let token = token.map_err(|error| Refused::Later(error.to_string(), Duration::ZERO))?;
+    let token = token.map_err(|error| CheckError::Temporary(error.to_string(), Duration::ZERO))?;
     let repository = name_at_forge(repo, forge);
     let hooks = Hooks { forge, api_url, repository: &repository, token: &token };
     let Some(list) = hooks.list() else { return Ok(0) };
-    let every = shared.options.missed_every;
-    // People often add it after the repository is registered.
+    let interval = queue.options.missed_every;
+    // The webhook is often added after the repository is registered, so keep checking.
     let none = || {
-        Refused::Later(
+        CheckError::Temporary(
             "no webhook of the repository points to this cluster".to_owned(),
-            every * MAX_PAUSE_FACTOR,
+            interval * MAX_INTERVAL_FACTOR,
         )
     };
-    let (list, _) = asked(post, &hooks, list).await?;
+    let (list, _) = fetch(client, &hooks, list).await?;
     let hook = own_hook(&list, repo.name.as_str(), &options.base_url).ok_or_else(none)?;
-    let attempts = attempts(post, &hooks, hook, turn.settled).await?;
+    let attempts = fetch_attempts(client, &hooks, hook, check.checked_up_to).await?;
     let newest = attempts.range().map_or(0, |(_, newest)| newest);
     let missed = attempts.missed();
     if missed.is_empty() {
-        turn.settled = newest.max(turn.settled);
+        check.checked_up_to = newest.max(check.checked_up_to);
     }
-    turn.due.retain(|event, _| missed.iter().any(|one| one.event == *event));
+    check.due.retain(|event, _| missed.iter().any(|one| one.event == *event));
     let now = Instant::now();
     let due: Vec<_> =
-        missed.iter().filter(|one| turn.due.get(&one.event).is_none_or(|due| *due <= now)).collect();
+        missed.iter().filter(|one| check.due.get(&one.event).is_none_or(|due| *due <= now)).collect();
     let mut count = 0;
     for one in due.into_iter().take(MAX_RESENT) {
         let Some(resend) = hooks.resend(hook, one.attempt) else { continue };
-        let pause = Backoff::new(every / 2, every * MAX_RESEND_FACTOR).delay(one.tries.saturating_sub(1));
-        let pause = match asked(post, &hooks, resend).await {
+        let pause =
+            Backoff::new(interval / 2, interval * MAX_RESEND_FACTOR).delay(one.tries.saturating_sub(1));
+        let pause = match fetch(client, &hooks, resend).await {
             Ok(_) => {
                 count += 1;
                 pause
             }
             // This refusal concerns one webhook only: it is too old or was for another address.
-            Err(Refused::Never(why)) => {
+            Err(CheckError::Permanent(why)) => {
                 tracing::debug!(repository = %repo.name, why, "forge refused to send a webhook again");
-                UNUSABLE_PAUSE
+                REFUSED_DELAY
             }
             Err(later) => return Err(later),
         };
-        turn.due.insert(one.event.clone(), now + pause);
+        check.due.insert(one.event.clone(), now + pause);
     }
     Ok(count)
 }
 
-/// The delivery attempts since the one with the id `settled`, and some before it.
-async fn attempts(post: &Post, hooks: &Hooks<'_>, hook: u64, settled: u64) -> Result<Attempts, Refused> {
+/// Fetches pages of delivery attempts back to the one with the id `settled`.
+async fn fetch_attempts(
+    client: &ForgeClient,
+    hooks: &Hooks<'_>,
+    hook: u64,
+    settled: u64,
+) -> Result<Attempts, CheckError> {
     let (mut attempts, mut page) = (Attempts::default(), None);
     for _ in 0..MAX_PAGES {
         let Some(request) = hooks.attempts(hook, page.as_deref()) else { break };
-        let (body, link) = asked(post, hooks, request).await?;
+        let (body, link) = fetch(client, hooks, request).await?;
         attempts.read(&body);
         page = link.as_deref().and_then(next_page);
         if page.is_none() || attempts.range().is_none_or(|(oldest, _)| oldest <= settled) {
@@ -171,16 +185,18 @@ async fn attempts(post: &Post, hooks: &Hooks<'_>, hook: u64, settled: u64) -> Re
 }
 
 /// The body of the answer and its `Link` header.
-async fn asked(
-    post: &Post,
+async fn fetch(
+    client: &ForgeClient,
     hooks: &Hooks<'_>,
     request: Request,
-) -> Result<(Vec<u8>, Option<String>), Refused> {
-    let (answer, body) = post.ask(hooks.forge, request).await;
+) -> Result<(Vec<u8>, Option<String>), CheckError> {
+    let (answer, body) = client.fetch(hooks.forge, request).await;
     match answer.next {
         Next::Done => Ok((body, answer.link)),
-        Next::Again { after_seconds } => Err(Refused::Later(answer.why, Duration::from_secs(after_seconds))),
+        Next::Again { after_seconds } => {
+            Err(CheckError::Temporary(answer.why, Duration::from_secs(after_seconds)))
+        }
         // A server may echo the token.
-        Next::Never { why } => Err(Refused::Never(why.replace(hooks.token, "***"))),
+        Next::Never { why } => Err(CheckError::Permanent(why.replace(hooks.token, "***"))),
     }
 }
