@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span, error_span};
 
+use super::context::RunnerContext;
 use super::execution;
 use super::messages::RunnerMessage;
-use super::shared::RunnerContext;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 
 /// Runs one attempt. If this actor stops before the attempt ends, the container keeps running and the next
@@ -33,7 +33,7 @@ pub(super) enum Duty {
 }
 
 pub(super) struct Arguments {
-    pub shared: RunnerContext,
+    pub context: RunnerContext,
     pub attempt: AttemptId,
     pub fence: Fence,
     pub paused: bool,
@@ -60,7 +60,7 @@ impl Actor for Runner {
         myself: ActorRef<Self::Msg>,
         arguments: Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let Arguments { shared, attempt, fence, paused, kill, duty, backlog } = arguments;
+        let Arguments { context, attempt, fence, paused, kill, duty, backlog } = arguments;
         let mut state = State {
             tasks: Tasks::new("runner", Address::new(myself, backlog)),
             span: error_span!(parent: None, "attempt", id = %attempt),
@@ -74,12 +74,12 @@ impl Actor for Runner {
             slot,
             adopted,
             start: StartRequest {
-                replica: Arc::clone(&shared.replica),
-                node: shared.options.facts.node,
+                replica: Arc::clone(&context.replica),
+                node: context.options.facts.node,
                 attempt,
                 fence,
             },
-            lease: shared.deadline.subscribe(),
+            lease: context.deadline.subscribe(),
             paused: state.paused.subscribe(),
             cancel: state.cancel.clone(),
             kill,
@@ -88,11 +88,11 @@ impl Actor for Runner {
         match duty {
             Duty::Run { slot, adopted } => {
                 let task = task(slot, adopted);
-                state.run(execution::run_attempt(shared, task, progress_updates));
+                state.run(execution::run_attempt(context, task, progress_updates));
             }
-            Duty::ReportEnd(finished) => state.run(execution::report_end(shared, attempt, fence, finished)),
-            Duty::Report(end) => state.run(execution::report_and_clean(shared, end)),
-            Duty::Clean => state.run(async move { shared.work.clean(attempt, fence).await }),
+            Duty::ReportEnd(finished) => state.run(execution::report_end(context, attempt, fence, finished)),
+            Duty::Report(end) => state.run(execution::report_and_clean(context, end)),
+            Duty::Clean => state.run(async move { context.work.clean(attempt, fence).await }),
         }
         Ok(state)
     }

@@ -16,8 +16,8 @@ use metrics::counter;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::context::RunnerContext;
 use super::messages::SupervisorMessage;
-use super::shared::RunnerContext;
 use crate::metrics::ATTEMPTS;
 use crate::supervisor::panic_message;
 
@@ -26,12 +26,12 @@ const FREE_SLOT_AFTER: Duration = Duration::from_millis(250);
 
 /// Runs an attempt, reports its end and cleans up.
 pub(super) async fn run_attempt(
-    shared: RunnerContext,
+    context: RunnerContext,
     task: Task,
     progress_updates: watch::Receiver<AttemptProgress>,
 ) {
     let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
-    let work = Arc::clone(&shared.work);
+    let work = Arc::clone(&context.work);
     // The call itself may panic, not only the future that it returns.
     let work = AssertUnwindSafe(async move {
         faults::at(Point::Life).await;
@@ -41,7 +41,7 @@ pub(super) async fn run_attempt(
     let finished = tokio::select! {
         finished = work => finished,
         // This never returns. It only reports progress while the work runs.
-        never = report_progress(&shared, attempt, fence, progress_updates, &kill) => match never {},
+        never = report_progress(&context, attempt, fence, progress_updates, &kill) => match never {},
     };
     let panicked = finished.is_err();
     let finished = finished.unwrap_or_else(|panic| {
@@ -50,16 +50,16 @@ pub(super) async fn run_attempt(
     });
     if panicked {
         // Nothing watches a container that it may have started. Remove that before the end is reported.
-        shared.work.clean(attempt, fence).await;
+        context.work.clean(attempt, fence).await;
     }
-    shared.attempt_ended.notify_one();
-    let finished = shared.adjust_for_drain(attempt, finished);
-    report_end(shared, attempt, fence, finished).await;
+    context.attempt_ended.notify_one();
+    let finished = context.adjust_for_drain(attempt, finished);
+    report_end(context, attempt, fence, finished).await;
 }
 
 /// Stores an end on disk, reports it and cleans up.
 pub(super) async fn report_end(
-    shared: RunnerContext,
+    context: RunnerContext,
     attempt: AttemptId,
     fence: Fence,
     finished: AttemptResult,
@@ -67,28 +67,28 @@ pub(super) async fn report_end(
     tracing::info!(%attempt, outcome = finished.outcome.as_str(), reason = finished.reason, "an attempt is over");
     counter!(ATTEMPTS, "outcome" => finished.outcome.as_str()).increment(1);
     let what = final_progress(finished);
-    let end = AttemptReport { attempt, fence, node: shared.options.facts.node, what };
-    let (root, copy) = (shared.options.attempts.clone(), end.clone());
+    let end = AttemptReport { attempt, fence, node: context.options.facts.node, what };
+    let (root, copy) = (context.options.attempts.clone(), end.clone());
     let written = spawn_blocking(move || store(&root, &copy)).await;
     if !matches!(written, Ok(Ok(()))) {
         // Report it anyway. If the node crashes before that, it finds the container again when it restarts.
         tracing::error!(%attempt, ?written, "cannot store a result on disk; reporting it anyway");
     }
     faults::at(Point::Kept).await;
-    report_and_clean(shared, end).await;
+    report_and_clean(context, end).await;
 }
 
 /// Reports a stored result until it is applied, then cleans up.
-pub(super) async fn report_and_clean(shared: RunnerContext, end: AttemptReport) {
+pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport) {
     let (attempt, fence) = (end.attempt, end.fence);
-    let finish = copy_output(&shared, &end).await;
-    let mut reported = propose(&shared.replica, attempt, finish).await;
+    let finish = copy_output(&context, &end).await;
+    let mut reported = propose(&context.replica, attempt, finish).await;
     if let Some(why) = permanent_rejection(&reported) {
         tracing::error!(%attempt, why, "the end was not accepted; reporting a failure instead");
-        reported = report(&shared.replica, failure_report(end.clone(), &why)).await;
+        reported = report(&context.replica, failure_report(end.clone(), &why)).await;
     }
     if faults::is(Bug::DoubleReport) {
-        reported = report(&shared.replica, end).await;
+        reported = report(&context.replica, end).await;
     }
     match reported {
         ReportOutcome::Applied => {}
@@ -101,27 +101,27 @@ pub(super) async fn report_and_clean(shared: RunnerContext, end: AttemptReport) 
         ReportOutcome::Stopped => return,
     }
     faults::at(Point::Reported).await;
-    shared.work.clean(attempt, fence).await;
+    context.work.clean(attempt, fence).await;
     faults::at(Point::Cleaned).await;
-    let root = shared.options.attempts.clone();
+    let root = context.options.attempts.clone();
     if let Err(join) = spawn_blocking(move || remove_stored(&root, attempt)).await {
         tracing::error!(%attempt, %join, "removing a stored result panicked");
     }
 }
 
 /// Waits for the copies of an attempt's output, and frees its slot meanwhile. Returns the command that ends it.
-async fn copy_output(shared: &RunnerContext, end: &AttemptReport) -> Command {
+async fn copy_output(context: &RunnerContext, end: &AttemptReport) -> Command {
     let AttemptReport { attempt, fence, node, .. } = *end;
-    let mut finish = Box::pin(shared.options.storage.finish(end.clone()));
+    let mut finish = Box::pin(context.options.storage.finish(end.clone()));
     if let Ok(command) = tokio::time::timeout(FREE_SLOT_AFTER, &mut finish).await {
         return command;
     }
     let free_slot = async {
-        shared.work.clean(attempt, fence).await;
-        if let Some(supervisor) = shared.supervisor.find() {
+        context.work.clean(attempt, fence).await;
+        if let Some(supervisor) = context.supervisor.find() {
             supervisor.send(SupervisorMessage::FreeSlot(attempt));
         }
-        propose(&shared.replica, attempt, FreeSlot { attempt, fence, node }.into()).await
+        propose(&context.replica, attempt, FreeSlot { attempt, fence, node }.into()).await
     };
     // The end must not wait for an engine that hangs. Its cleanup is repeated after the report.
     tokio::select! {
@@ -162,13 +162,13 @@ fn final_progress(finished: AttemptResult) -> Progress {
 /// Reports progress while the attempt runs. Changes that arrive during a proposal are combined, and only the
 /// latest is sent. If a report is refused because the attempt no longer belongs to this node, kills it.
 async fn report_progress(
-    shared: &RunnerContext,
+    context: &RunnerContext,
     attempt: AttemptId,
     fence: Fence,
     mut progress_updates: watch::Receiver<AttemptProgress>,
     kill: &CancellationToken,
 ) -> std::convert::Infallible {
-    let node = shared.options.facts.node;
+    let node = context.options.facts.node;
     let mut last = AttemptProgress::default();
     loop {
         let now = progress_updates.borrow_and_update().clone();
@@ -177,12 +177,12 @@ async fn report_progress(
             changes.push(Progress::Steps { steps: now.steps.clone() });
         }
         if let Some(since) = now.paused
-            && since.is_some() != shared.replica.state().paused_attempts.contains(&attempt)
+            && since.is_some() != context.replica.state().paused_attempts.contains(&attempt)
         {
             changes.push(since.map_or(Progress::Resumed, |at| Progress::Paused { at }));
         }
         for what in changes {
-            let sent = report(&shared.replica, AttemptReport { attempt, fence, node, what }).await;
+            let sent = report(&context.replica, AttemptReport { attempt, fence, node, what }).await;
             match sent {
                 ReportOutcome::Applied => continue,
                 // For example too many steps. The attempt's end will say so.

@@ -9,10 +9,10 @@ use domain::{AttemptId, DeliveryId, Fence, Holding, Timestamp};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::context::{ActiveRunner, RunnerContext, current_job_state};
 use super::margin::Margin;
 use super::messages::SupervisorMessage;
 use super::options::Options;
-use super::shared::{ActiveRunner, RunnerContext, current_job_state};
 use crate::gateway::{Answer, Outcome as Reply, Rejection};
 use crate::mailbox::AddressSlot;
 use crate::replica::SharedReplica;
@@ -35,7 +35,7 @@ pub struct RunnerStatus {
 /// Sends orders to this node's runner supervisor. Clones share their state.
 #[derive(Clone)]
 pub struct Runners {
-    pub(super) shared: RunnerContext,
+    pub(super) context: RunnerContext,
     pub(super) ready: watch::Sender<bool>,
     pub(super) busy: watch::Sender<usize>,
 }
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Runners {
 impl Runners {
     #[must_use]
     pub fn new(replica: SharedReplica, work: Arc<dyn Work>, options: Options) -> Self {
-        let shared = RunnerContext {
+        let context = RunnerContext {
             replica,
             work,
             margin: Margin::new(options.margin),
@@ -62,13 +62,13 @@ impl Runners {
             attempt_ended: Arc::default(),
             supervisor: AddressSlot::default(),
         };
-        Self { shared, ready: watch::channel(false).0, busy: watch::channel(0).0 }
+        Self { context, ready: watch::channel(false).0, busy: watch::channel(0).0 }
     }
 
     /// Attempts that have a runner here, including those that have ended but are not reported yet.
     #[must_use]
     pub fn holdings(&self) -> Vec<Holding> {
-        let held = self.shared.active_runners();
+        let held = self.context.active_runners();
         held.iter().map(|(id, h)| Holding { job: id.job, number: id.number, fence: h.fence }).collect()
     }
 
@@ -79,7 +79,7 @@ impl Runners {
             since: held.since,
             waiting: held.runner.backlog().count(),
         };
-        let mut all: Vec<_> = self.shared.active_runners().iter().map(status).collect();
+        let mut all: Vec<_> = self.context.active_runners().iter().map(status).collect();
         all.sort_by_key(|runner| runner.attempt);
         all
     }
@@ -114,14 +114,14 @@ impl Runners {
         if !*self.ready.borrow() {
             return Err(Rejection::Unavailable);
         }
-        let mut applied = self.shared.replica.applied();
+        let mut applied = self.context.replica.applied();
         applied.wait_for(|index| *index >= fence.0).await.map_err(|_| Rejection::Unavailable)?;
         self.send(order)?;
         Ok(Answer::Done)
     }
 
     pub(super) fn send(&self, order: SupervisorMessage) -> Result<(), Rejection> {
-        let supervisor = self.shared.supervisor.find().ok_or(Rejection::Unavailable)?;
+        let supervisor = self.context.supervisor.find().ok_or(Rejection::Unavailable)?;
         if supervisor.backlog().count() >= MAX_WAITING {
             return Err(Rejection::Busy);
         }
@@ -130,8 +130,8 @@ impl Runners {
 
     /// Tells every runner what the local state says now. Safe to repeat.
     pub(super) fn sync_with_state(&self) {
-        let (state, node) = (self.shared.replica.state(), self.shared.options.facts.node);
-        for (attempt, held) in self.shared.active_runners().iter_mut() {
+        let (state, node) = (self.context.replica.state(), self.context.options.facts.node);
+        for (attempt, held) in self.context.active_runners().iter_mut() {
             if current_job_state(&state, node, *attempt, held.fence).is_none() {
                 held.kill.cancel();
             }
@@ -144,14 +144,14 @@ impl Runners {
 
     /// Cancels all attempts once this node's drain deadline is over.
     pub(super) fn cancel_if_drained(&self) {
-        if !self.shared.is_drained() {
+        if !self.context.is_drained() {
             return;
         }
-        let mut held = self.shared.active_runners();
+        let mut held = self.context.active_runners();
         let mut running = held.values_mut().filter(|held| !held.cancelled).peekable();
         if running.peek().is_some() {
             // `adjust_for_drain` reads this when they end.
-            self.shared.drained.store(true, Ordering::Relaxed);
+            self.context.drained.store(true, Ordering::Relaxed);
         }
         let ended = running.map(ActiveRunner::cancel).count();
         if ended > 0 {
@@ -162,10 +162,10 @@ impl Runners {
     /// Waits until no attempt has a runner here and no job is placed on this node. New ones may come unless
     /// the node drains.
     pub async fn wait_until_idle(&self) {
-        let (mut busy, mut applied) = (self.busy.subscribe(), self.shared.replica.applied());
-        let node = self.shared.options.facts.node;
+        let (mut busy, mut applied) = (self.busy.subscribe(), self.context.replica.applied());
+        let node = self.context.options.facts.node;
         loop {
-            let given = self.shared.replica.state().held_jobs(node).next().is_some();
+            let given = self.context.replica.state().held_jobs(node).next().is_some();
             if *busy.borrow_and_update() == 0 && !given {
                 return;
             }
@@ -182,24 +182,24 @@ impl Runners {
     /// crashed.
     pub(super) fn forget_runners(&self) {
         self.ready.send_replace(false);
-        self.shared.active_runners().clear();
+        self.context.active_runners().clear();
     }
 
     /// Kills all attempts and removes the networks of all slots, because this node is no longer a member of
     /// the cluster. Returns when nothing is left. The ends cannot be reported to anyone.
     pub async fn end_all(&self) {
-        self.shared.deadline.send_replace(Some(Instant::now()));
+        self.context.deadline.send_replace(Some(Instant::now()));
         loop {
-            match self.shared.work.survivors().await {
+            match self.context.work.survivors().await {
                 Ok(survivors) if survivors.is_empty() => break,
                 Ok(survivors) => {
                     for Survivor { attempt, fence, .. } in survivors {
-                        self.shared.work.clean(attempt, fence).await;
+                        self.context.work.clean(attempt, fence).await;
                     }
                 }
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
-        self.shared.work.tidy(0).await;
+        self.context.work.tidy(0).await;
     }
 }

@@ -38,9 +38,9 @@ pub(super) async fn run(
     gateway: Gateway,
     stop: CancellationToken,
 ) -> Result<(), ActorProcessingErr> {
-    let mut tick = tokio::time::interval(runners.shared.options.heartbeat);
+    let mut tick = tokio::time::interval(runners.context.options.heartbeat);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut leadership = runners.shared.replica.leadership();
+    let mut leadership = runners.context.replica.leadership();
     // Register again after each restart of this task. Registration is idempotent.
     let (mut registered, mut pending_since) = (false, None);
     loop {
@@ -50,7 +50,7 @@ pub(super) async fn run(
             _ = tick.tick() => {}
             // Send a heartbeat to a new leader at once.
             changed = leadership.changed() => changed?,
-            () = runners.shared.traits_announced.notified() => {}
+            () = runners.context.traits_announced.notified() => {}
         }
         let beat = async {
             if !registered {
@@ -69,7 +69,7 @@ pub(super) async fn run(
             None => return Ok(()),
             Some(HeartbeatOutcome::Done) => {}
             Some(HeartbeatOutcome::RetrySoon | HeartbeatOutcome::NotRegistered) => {
-                tick.reset_after(runners.shared.options.heartbeat / RETRY_DIVISOR);
+                tick.reset_after(runners.context.options.heartbeat / RETRY_DIVISOR);
             }
         }
     }
@@ -78,29 +78,29 @@ pub(super) async fn run(
 /// Registers this node, so that it can get jobs, once its executor answers. `pending_since` is when the first
 /// registration with an unknown result was sent.
 async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> bool {
-    if let Err(error) = runners.shared.work.survivors().await {
+    if let Err(error) = runners.context.work.survivors().await {
         tracing::warn!(%error, "cannot take jobs yet: the executor does not answer");
         return false;
     }
-    if !runners.shared.margin.leaves_half(runners.shared.options.first_lease, Instant::now()) {
+    if !runners.context.margin.leaves_half(runners.context.options.first_lease, Instant::now()) {
         tracing::warn!("cannot take jobs yet: this machine was stalled recently, or its clock is slow");
         return false;
     }
-    let (facts, sent) = (runners.shared.options.facts.clone(), pending_since.unwrap_or_else(Instant::now));
-    match runners.shared.replica.propose(Command::RegisterNode(facts)).await {
+    let (facts, sent) = (runners.context.options.facts.clone(), pending_since.unwrap_or_else(Instant::now));
+    match runners.context.replica.propose(Command::RegisterNode(facts)).await {
         Ok(Reply::Refused(refusal)) => {
             tracing::error!(%refusal, "the cluster refused to register this node");
             false
         }
         Ok(_) => {
             *pending_since = None;
-            runners.shared.margin.restart_comparison();
+            runners.context.margin.restart_comparison();
             // The leader grants a lease with the first registration of a process, and only then. Adopted
             // attempts run on this lease at first.
-            if !*runners.shared.registered.borrow() {
-                extend_lease(runners, sent, runners.shared.options.first_lease);
+            if !*runners.context.registered.borrow() {
+                extend_lease(runners, sent, runners.context.options.first_lease);
             }
-            runners.shared.registered.send_replace(true);
+            runners.context.registered.send_replace(true);
             true
         }
         Err(error) => {
@@ -116,7 +116,7 @@ async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> boo
 /// Extends the deadline by a lease that was requested at `sent`. The deadline never moves back, because an
 /// earlier grant stays valid.
 fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
-    let margin = runners.shared.margin.for_lease(lease, Instant::now());
+    let margin = runners.context.margin.for_lease(lease, Instant::now());
     let left = lease.saturating_sub(margin);
     if left.is_zero() {
         // Either the leader granted very little, because it may no longer lead, or the margin is too large.
@@ -128,23 +128,23 @@ fn extend_lease(runners: &Runners, sent: Instant, lease: Duration) {
         return;
     }
     let deadline = sent + faults::lease(left);
-    runners.shared.deadline.send_modify(|d| *d = Some(d.map_or(deadline, |d| d.max(deadline))));
+    runners.context.deadline.send_modify(|d| *d = Some(d.map_or(deadline, |d| d.max(deadline))));
 }
 
 /// Sends one heartbeat to the current leader. Gives up when the leader changes.
 async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcome {
-    let shared = &runners.shared;
-    let mut leadership = shared.replica.leadership();
+    let context = &runners.context;
+    let mut leadership = context.replica.leadership();
     let now = |l: &Leadership| l.leader.as_ref().map(|(id, _)| NodeId(*id));
     let leader = now(&leadership.borrow_and_update());
     let Some(leader) = leader else { return HeartbeatOutcome::Done };
-    let (facts, holdings) = (&shared.options.facts, runners.holdings());
+    let (facts, holdings) = (&context.options.facts, runners.holdings());
     let sent = Instant::now();
-    let has_lease = || shared.deadline.borrow().is_some_and(|until| until > sent);
+    let has_lease = || context.deadline.borrow().is_some_and(|until| until > sent);
     // Without a lease this node cannot start attempts, so it offers no slots.
     let offers = has_lease();
     let free = usize::from(facts.capacity.slots).saturating_sub(holdings.len()) as u16;
-    let can_work = shared.may_offer_slots() && shared.options.fitness.obstacles().is_empty();
+    let can_work = context.may_offer_slots() && context.options.fitness.obstacles().is_empty();
     let slots = if offers && can_work { free } else { 0 };
     let request = Request::Heartbeat { node: facts.node, boot: facts.boot, holdings, slots };
     let answer = tokio::select! {
@@ -154,7 +154,7 @@ async fn send_heartbeat(runners: &Runners, gateway: &Gateway) -> HeartbeatOutcom
     match answer {
         Ok(Answer::Lease { granted_millis, term, clock_micros }) => {
             let leader = Duration::from_micros(clock_micros);
-            shared.margin.record_reading(ClockReading { term, leader, sent, received: Instant::now() });
+            context.margin.record_reading(ClockReading { term, leader, sent, received: Instant::now() });
             extend_lease(runners, sent, Duration::from_millis(granted_millis));
             // After a time without a lease, send another heartbeat soon to offer the slots again.
             if offers || !has_lease() { HeartbeatOutcome::Done } else { HeartbeatOutcome::RetrySoon }

@@ -3,6 +3,7 @@
 
 mod attempt_runner;
 mod contents;
+mod context;
 mod execution;
 mod handle;
 mod heartbeat;
@@ -10,7 +11,6 @@ mod margin;
 mod messages;
 mod options;
 pub mod reaper;
-mod shared;
 mod state_watcher;
 mod supervisor;
 mod traits;
@@ -21,7 +21,7 @@ use ractor::ActorProcessingErr;
 
 use crate::gateway::Gateway;
 use crate::supervisor::Child;
-use shared::RunnerContext;
+use context::RunnerContext;
 use supervisor::RunnerSupervisor;
 
 pub use expansion::delivery::Sources;
@@ -32,8 +32,8 @@ pub use options::Options;
 pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &Sources) -> Vec<Child> {
     let (heartbeat_arguments, supervisor_arguments) =
         ((runners.clone(), gateway.clone()), (runners.clone(), sources.clone()));
-    let (watched_runners, work) = (runners.clone(), Arc::clone(&runners.shared.work));
-    let (reaped_runners, margin) = (runners.clone(), runners.shared.margin.clone());
+    let (watched_runners, work) = (runners.clone(), Arc::clone(&runners.context.work));
+    let (reaped_runners, margin) = (runners.clone(), runners.context.margin.clone());
     vec![
         Child::task("stalls", move |stop| Box::pin(margin::measure_stalls(margin.clone(), stop))),
         Child::task("heed", move |stop| Box::pin(state_watcher::run(watched_runners.clone(), stop))),
@@ -61,9 +61,9 @@ fn announcer<F>(runners: &Runners, name: &'static str, announce: fn(RunnerContex
 where
     F: Future<Output = Result<(), ActorProcessingErr>> + Send + 'static,
 {
-    let shared = runners.shared.clone();
+    let context = runners.context.clone();
     Child::task(name, move |stop| {
-        let announcing = announce(shared.clone());
+        let announcing = announce(context.clone());
         Box::pin(async move { stop.run_until_cancelled(announcing).await.unwrap_or(Ok(())) })
     })
 }

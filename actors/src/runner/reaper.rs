@@ -20,9 +20,9 @@ use storage::blobs::{Blobs, is_old};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
+use super::context::current_job_state;
 use super::handle::Runners;
 use super::messages::SupervisorMessage;
-use super::shared::current_job_state;
 use crate::replica::ProposeError;
 
 pub use super::options::ReaperOptions as Options;
@@ -45,7 +45,7 @@ struct OldFiles {
 }
 
 pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let every = runners.shared.options.reaper.every;
+    let every = runners.context.options.reaper.every;
     let hurry = faults::is(Bug::ReapTheLiving).then_some(Duration::from_secs(2));
     let mut tick = tokio::time::interval(hurry.unwrap_or(every));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -71,21 +71,21 @@ pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(),
 }
 
 async fn sweep(runners: &Runners) -> Result<(), Error> {
-    let shared = &runners.shared;
-    let left = shared.work.survivors().await?;
-    let options = std::sync::Arc::clone(&shared.options);
+    let context = &runners.context;
+    let left = context.work.survivors().await?;
+    let options = std::sync::Arc::clone(&context.options);
     let mut found = blocking("list what attempts have left", move || {
         find_old(&options.attempts, &options.storage.parts().blobs, &options.reaper)
     })
     .await?;
-    shared.replica.current().await?;
-    let state = shared.replica.state();
+    context.replica.current().await?;
+    let state = context.replica.state();
     clean(runners, &state, &left).await;
-    shared.work.tidy(shared.options.facts.capacity.slots).await;
+    context.work.tidy(context.options.facts.capacity.slots).await;
     let keep: BTreeSet<AttemptId> =
-        shared.active_runners().keys().copied().chain(left.iter().map(|left| left.attempt)).collect();
+        context.active_runners().keys().copied().chain(left.iter().map(|left| left.attempt)).collect();
     found.logs.retain(|attempt| !keep.contains(attempt) && !state.attempts.contains(attempt));
-    let options = std::sync::Arc::clone(&shared.options);
+    let options = std::sync::Arc::clone(&context.options);
     blocking("remove what attempts have left", move || {
         options.storage.spare_used(&state, &mut found.blobs);
         remove(&options.attempts, &options.storage.parts().blobs, &options.reaper, &found)
@@ -95,14 +95,14 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
 
 /// Asks the runner supervisor to clean up ended attempts. It keeps their slots occupied until that is done.
 async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
-    let shared = &runners.shared;
+    let context = &runners.context;
     for survivor in left {
         let Survivor { attempt, fence, .. } = survivor;
         if faults::is(Bug::ReapTheLiving) {
-            shared.work.clean(*attempt, *fence).await;
+            context.work.clean(*attempt, *fence).await;
         }
-        let over = current_job_state(state, shared.options.facts.node, *attempt, *fence).is_none();
-        if over && !shared.active_runners().contains_key(attempt) {
+        let over = current_job_state(state, context.options.facts.node, *attempt, *fence).is_none();
+        if over && !context.active_runners().contains_key(attempt) {
             tracing::info!(%attempt, %fence, "removing the remains of an attempt that has ended");
             if runners.send(SupervisorMessage::Clean(*survivor)).is_err() {
                 tracing::debug!(%attempt, "the runner supervisor is busy; trying again at the next sweep");

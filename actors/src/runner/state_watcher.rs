@@ -12,7 +12,7 @@ use super::handle::Runners;
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut applied = runners.shared.replica.applied();
+    let mut applied = runners.context.replica.applied();
     loop {
         runners.sync_with_state();
         let next = async {

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::attempt_runner::{self, Duty, Runner};
+use super::context::{ActiveRunner, RunnerContext, current_job_state};
 use super::handle::Runners;
 use super::messages::SupervisorMessage;
-use super::shared::{ActiveRunner, RunnerContext, current_job_state};
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{SELF_FENCED, SLOTS};
 
@@ -53,7 +53,7 @@ impl Actor for RunnerSupervisor {
     ) -> Result<State, ActorProcessingErr> {
         runners.forget_runners();
         let address = Address::new(myself, backlog);
-        runners.shared.supervisor.register(address.clone());
+        runners.context.supervisor.register(address.clone());
         let mut state = State {
             tasks: Tasks::new("runners", address),
             attempts: HashMap::new(),
@@ -63,7 +63,7 @@ impl Actor for RunnerSupervisor {
             runners,
             sources,
         };
-        state.tasks.spawn(recover(state.runners.shared.clone()));
+        state.tasks.spawn(recover(state.runners.context.clone()));
         Ok(state)
     }
 
@@ -99,7 +99,7 @@ impl Actor for RunnerSupervisor {
                 state.expanding.remove(&delivery);
             }
             SupervisorMessage::FreeSlot(attempt) => {
-                state.runners.shared.active_runners().entry(attempt).and_modify(|held| held.slot = None);
+                state.runners.context.active_runners().entry(attempt).and_modify(|held| held.slot = None);
                 state.start_waiting(&myself).await?;
             }
             SupervisorMessage::Lease => {
@@ -123,7 +123,7 @@ impl Actor for RunnerSupervisor {
         match event {
             SupervisionEvent::ActorTerminated(runner, _, None) => {
                 if let Some(attempt) = state.attempts.remove(&runner.get_id()) {
-                    state.runners.shared.active_runners().remove(&attempt);
+                    state.runners.context.active_runners().remove(&attempt);
                 }
                 state.start_waiting(&myself).await?;
                 state.update_gauges();
@@ -156,16 +156,16 @@ impl Actor for RunnerSupervisor {
 }
 
 /// Finds what was left from before this actor started: results to report, and containers to adopt or remove.
-async fn recover(shared: RunnerContext) -> Result<SupervisorMessage, ActorProcessingErr> {
-    shared.registered.subscribe().wait_for(|registered| *registered).await?;
-    let root = shared.options.attempts.clone();
+async fn recover(context: RunnerContext) -> Result<SupervisorMessage, ActorProcessingErr> {
+    context.registered.subscribe().wait_for(|registered| *registered).await?;
+    let root = context.options.attempts.clone();
     let (ends, _) = tokio::task::spawn_blocking(move || report::read_stored(&root)).await??;
     let mut survivors = loop {
-        match shared.work.survivors().await {
+        match context.work.survivors().await {
             Ok(survivors) => break survivors,
             Err(error) => tracing::warn!(%error, "cannot take jobs yet"),
         }
-        tokio::time::sleep(shared.options.heartbeat).await;
+        tokio::time::sleep(context.options.heartbeat).await;
     };
     let slot_of = |end: &AttemptReport| {
         let same = |s: &&Survivor| s.attempt == end.attempt && s.fence == end.fence;
@@ -190,14 +190,14 @@ impl State {
             tracing::info!(attempt = %end.attempt, "reporting a result that was stored before the restart");
             self.spawn(myself, end.attempt, end.fence, slot, Duty::Report(end)).await?;
         }
-        let shared = self.runners.shared.clone();
-        let state = shared.replica.state();
+        let context = self.runners.context.clone();
+        let state = context.replica.state();
         for Survivor { attempt, fence, slot } in survivors {
-            if shared.active_runners().contains_key(&attempt) {
+            if context.active_runners().contains_key(&attempt) {
                 continue;
             }
-            let is_mine = current_job_state(&state, shared.options.facts.node, attempt, fence).is_some();
-            if is_mine && shared.start_obstacle(&state, attempt.job).is_none() {
+            let is_mine = current_job_state(&state, context.options.facts.node, attempt, fence).is_some();
+            if is_mine && context.start_obstacle(&state, attempt.job).is_none() {
                 tracing::info!(%attempt, ?slot, "adopting an attempt that started before the restart");
                 // Any number will do: the node may have fewer slots than when the attempt started.
                 let slot = slot.or_else(|| self.free_slot(u16::MAX)).ok_or("no slot number is free")?;
@@ -223,26 +223,26 @@ impl State {
         attempt: AttemptId,
         fence: Fence,
     ) -> Result<(), ActorProcessingErr> {
-        let shared = &self.runners.shared;
-        if shared.active_runners().contains_key(&attempt) {
+        let context = &self.runners.context;
+        if context.active_runners().contains_key(&attempt) {
             return Ok(());
         }
-        let state = shared.replica.state();
-        match current_job_state(&state, shared.options.facts.node, attempt, fence) {
+        let state = context.replica.state();
+        match current_job_state(&state, context.options.facts.node, attempt, fence) {
             None => tracing::debug!(%attempt, %fence, "not starting an attempt: it is no longer placed here"),
             Some(JobState::Running) => {
                 let lost = AttemptResult::new(Outcome::Lost, "its container is gone from its node");
                 self.spawn(myself, attempt, fence, None, Duty::ReportEnd(lost)).await?;
             }
             Some(_) if state.must_stop(attempt.job) => self.cancel(myself, attempt, fence).await?,
-            Some(_) if shared.deadline.borrow().is_none_or(|deadline| deadline <= Instant::now()) => {
+            Some(_) if context.deadline.borrow().is_none_or(|deadline| deadline <= Instant::now()) => {
                 tracing::warn!(%attempt, "not starting an attempt: this node has no lease");
             }
             Some(_) => {
-                if let Some(why) = shared.start_obstacle(&state, attempt.job) {
+                if let Some(why) = context.start_obstacle(&state, attempt.job) {
                     // The leader takes the placement back. Unlike a loss, that uses none of the job's retries.
                     tracing::warn!(%attempt, why, "not starting an attempt: this node does not suit it");
-                } else if let Some(slot) = self.free_slot(shared.options.facts.capacity.slots) {
+                } else if let Some(slot) = self.free_slot(context.options.facts.capacity.slots) {
                     tracing::info!(%attempt, %fence, slot, "starting an attempt");
                     self.spawn(myself, attempt, fence, Some(slot), Duty::Run { slot, adopted: false })
                         .await?;
@@ -264,15 +264,15 @@ impl State {
         slot: Option<u16>,
         duty: Duty,
     ) -> Result<(), ActorProcessingErr> {
-        let shared = self.runners.shared.clone();
-        if shared.active_runners().contains_key(&attempt) {
+        let context = self.runners.context.clone();
+        if context.active_runners().contains_key(&attempt) {
             return Ok(());
         }
-        let paused = shared.replica.state().paused_runs.contains(&attempt.job.run);
+        let paused = context.replica.state().paused_runs.contains(&attempt.job.run);
         let kill = CancellationToken::new();
         let backlog = Backlog::default();
         let arguments = attempt_runner::Arguments {
-            shared: shared.clone(),
+            context: context.clone(),
             attempt,
             fence,
             paused,
@@ -284,13 +284,13 @@ impl State {
         self.attempts.insert(runner.get_id(), attempt);
         let (runner, since) = (Address::new(runner, backlog), clock::now());
         let held = ActiveRunner { fence, slot, since, runner, paused, cancelled: false, kill };
-        shared.active_runners().insert(attempt, held);
+        context.active_runners().insert(attempt, held);
         Ok(())
     }
 
     fn free_slot(&self, slots: u16) -> Option<u16> {
         let busy: BTreeSet<u16> =
-            self.runners.shared.active_runners().values().filter_map(|held| held.slot).collect();
+            self.runners.context.active_runners().values().filter_map(|held| held.slot).collect();
         (0..slots).find(|slot| !busy.contains(slot))
     }
 
@@ -300,10 +300,10 @@ impl State {
         attempt: AttemptId,
         fence: Fence,
     ) -> Result<(), ActorProcessingErr> {
-        let shared = self.runners.shared.clone();
-        let state = current_job_state(&shared.replica.state(), shared.options.facts.node, attempt, fence);
+        let context = self.runners.context.clone();
+        let state = current_job_state(&context.replica.state(), context.options.facts.node, attempt, fence);
         {
-            let mut held = shared.active_runners();
+            let mut held = context.active_runners();
             if let Some(held) = held.get_mut(&attempt) {
                 // An attempt that is no longer placed on this node gets no grace period.
                 if state.is_some() {
@@ -323,16 +323,16 @@ impl State {
 
     fn expand(&mut self, delivery: DeliveryId, fence: Fence) {
         if self.expanding.insert(delivery) {
-            let (shared, sources) = (self.runners.shared.clone(), self.sources.clone());
+            let (context, sources) = (self.runners.context.clone(), self.sources.clone());
             self.tasks.spawn(async move {
-                expansion::delivery::expand(&shared.replica, &sources, delivery, fence).await;
+                expansion::delivery::expand(&context.replica, &sources, delivery, fence).await;
                 Ok(SupervisorMessage::Expanded(delivery))
             });
         }
     }
 
     fn watch_lease(&mut self) {
-        let mut deadline = self.runners.shared.deadline.subscribe();
+        let mut deadline = self.runners.context.deadline.subscribe();
         self.tasks.spawn(async move {
             let limit = *deadline.borrow_and_update();
             let run_out = async {
@@ -361,10 +361,10 @@ impl State {
             }
             expired
         };
-        if !self.runners.shared.deadline.send_if_modified(expired) {
+        if !self.runners.context.deadline.send_if_modified(expired) {
             return;
         }
-        let held = self.runners.shared.active_runners();
+        let held = self.runners.context.active_runners();
         let running = held.values().filter(|held| !held.kill.is_cancelled());
         let killed = running.map(|held| held.kill.cancel()).count();
         if killed > 0 {
@@ -374,12 +374,12 @@ impl State {
     }
 
     fn update_gauges(&self) {
-        let shared = &self.runners.shared;
-        let runners = shared.active_runners().len();
+        let context = &self.runners.context;
+        let runners = context.active_runners().len();
         self.runners.busy.send_replace(runners);
-        let busy = shared.active_runners().values().filter(|held| held.slot.is_some()).count();
-        let slots = shared.options.facts.capacity.slots;
-        let online = shared.deadline.borrow().is_some();
+        let busy = context.active_runners().values().filter(|held| held.slot.is_some()).count();
+        let slots = context.options.facts.capacity.slots;
+        let online = context.deadline.borrow().is_some();
         let idle = usize::from(slots).saturating_sub(busy);
         gauge!(SLOTS, "state" => "busy").set(busy as f64);
         gauge!(SLOTS, "state" => "idle").set(if online { idle as f64 } else { 0.0 });

@@ -8,23 +8,23 @@ use std::sync::Arc;
 use domain::{AnnounceTraits, NodeFacts};
 use ractor::ActorProcessingErr;
 
-use super::shared::RunnerContext;
+use super::context::RunnerContext;
 
-pub(super) async fn announce(shared: RunnerContext) -> Result<(), ActorProcessingErr> {
-    shared.until_announcements_are_accepted().await?;
-    let NodeFacts { node, boot, .. } = shared.options.facts;
-    let traits = &shared.options.traits;
+pub(super) async fn announce(context: RunnerContext) -> Result<(), ActorProcessingErr> {
+    context.until_announcements_are_accepted().await?;
+    let NodeFacts { node, boot, .. } = context.options.facts;
+    let traits = &context.options.traits;
     loop {
-        if shared.replica.state().traits_of(node) != traits
-            && shared
+        if context.replica.state().traits_of(node) != traits
+            && context
                 .announce("traits", AnnounceTraits { node, boot, traits: Arc::clone(traits) }.into())
                 .await
         {
             // Heartbeats use this node's state, which may be behind the leader's. If that cannot catch up
             // now, a later heartbeat offers the slots.
-            drop(shared.replica.current().await);
-            shared.traits_announced.notify_one();
+            drop(context.replica.current().await);
+            context.traits_announced.notify_one();
         }
-        tokio::time::sleep(shared.options.heartbeat).await;
+        tokio::time::sleep(context.options.heartbeat).await;
     }
 }

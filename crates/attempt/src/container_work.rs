@@ -141,8 +141,8 @@ async fn tidy(node: &NodeServices, slots: u16) {
         let of_it = |run: &Run| run.repo == Some(repo) && run.outcome.is_none();
         state.repos.contains(&repo) || state.runs.iter().any(|(_, run)| of_it(run))
     };
-    if let Some(beside) = node.executor.beside()
-        && let Err(error) = beside.forget_volumes(&used).await
+    if let Some(sidecars) = node.executor.beside()
+        && let Err(error) = sidecars.forget_volumes(&used).await
     {
         tracing::warn!(%error, "cannot remove volumes of deleted repositories");
     }

@@ -67,7 +67,7 @@ impl Lane {
         (self.is_sending, self.pause) = (false, RetryState::new(now));
     }
 
-    /// The receiver `retry_after` for a pause of at least this length. `jitter` is 0 to 1.
+    /// `retry_after` is the minimum delay that the receiver requested. `jitter` is 0 to 1.
     pub(super) fn failed(
         &mut self,
         id: NotificationId,

@@ -18,7 +18,7 @@ const MAX_REQUESTS_PER_SERVER: usize = 4;
 
 /// A status that waits to be sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PendingStatus {
+pub(super) struct QueuedStatus {
     pub(super) run: RunId,
     /// The index of the job that it is about. None for the whole run.
     pub(super) job: Option<u16>,
@@ -49,9 +49,9 @@ impl Lanes {
     /// Selects the statuses to send now, in the order given, and marks them as in flight.
     pub(super) fn take_sendable(
         &mut self,
-        waiting: impl IntoIterator<Item = PendingStatus>,
+        waiting: impl IntoIterator<Item = QueuedStatus>,
         now: Instant,
-    ) -> Vec<PendingStatus> {
+    ) -> Vec<QueuedStatus> {
         let mut taken = Vec::new();
         // For one commit and name, the forge shows the last status received. So statuses of one commit are
         // sent in order.
@@ -132,8 +132,8 @@ mod tests {
     use super::*;
     use crate::queue::retry::BACKOFF;
 
-    fn waiting(run: u128, repo: u128, server: &str) -> PendingStatus {
-        PendingStatus {
+    fn waiting(run: u128, repo: u128, server: &str) -> QueuedStatus {
+        QueuedStatus {
             run: RunId(run),
             repo: RepoId(repo),
             commit: run.to_string(),
@@ -142,7 +142,7 @@ mod tests {
         }
     }
 
-    fn runs(taken: &[PendingStatus]) -> Vec<u128> {
+    fn runs(taken: &[QueuedStatus]) -> Vec<u128> {
         taken.iter().map(|one| one.run.0).collect()
     }
 
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn refused_status_blocks_its_commit_and_not_its_repository() {
         let (mut lanes, mut now) = (Lanes::default(), Instant::now());
-        let same_commit = PendingStatus { commit: "1".to_owned(), ..waiting(2, 1, "a") };
+        let same_commit = QueuedStatus { commit: "1".to_owned(), ..waiting(2, 1, "a") };
         let all = [waiting(1, 1, "a"), same_commit, waiting(3, 1, "a")];
         let mut pauses = Vec::new();
         for _ in 0..4 {

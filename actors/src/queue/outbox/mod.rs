@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use self::lanes::{Failure, Lanes, PendingStatus};
+use self::lanes::{Failure, Lanes, QueuedStatus};
 use self::message::Message;
 use super::QueueContext;
 use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
@@ -34,7 +34,7 @@ const MAX_OBSOLETE_PER_ROUND: usize = 64;
 const SEALED_TOKEN_DELAY: Duration = Duration::from_secs(60);
 
 /// The result of a request.
-struct SendResult {
+struct StatusResult {
     run: RunId,
     repo: RepoId,
     outcome: SendOutcome,
@@ -133,7 +133,7 @@ fn sent_command(run: RunId, job: Option<u16>, fence: Fence) -> Command {
 fn pending_statuses<'a>(
     state: &'a ClusterState,
     started: &'a BTreeSet<RunId>,
-) -> impl Iterator<Item = PendingStatus> + use<'a> {
+) -> impl Iterator<Item = QueuedStatus> + use<'a> {
     let in_outbox = state.outbox.iter().map(|(run, _)| *run);
     let started =
         started.iter().filter(|run| !state.outbox.contains(run) && message::has_started(state, **run));
@@ -147,7 +147,7 @@ fn pending_statuses<'a>(
         let record = state.runs.get(&run)?;
         let repo = record.repo?;
         let server = state.repos.get(&repo)?.access.status.as_ref()?.api_url.clone();
-        Some(PendingStatus { run, job, repo, commit: record.event.status_commit().to_owned(), server })
+        Some(QueuedStatus { run, job, repo, commit: record.event.status_commit().to_owned(), server })
     })
 }
 
@@ -167,7 +167,7 @@ async fn drop_unwanted(queue: &QueueContext, state: &ClusterState, stop: &Cancel
     }
 }
 
-fn record_result(lanes: &mut Lanes, started: &mut BTreeSet<RunId>, sent: SendResult) {
+fn record_result(lanes: &mut Lanes, started: &mut BTreeSet<RunId>, sent: StatusResult) {
     match sent.outcome {
         SendOutcome::Done { waits } => {
             if !waits {
@@ -191,13 +191,13 @@ fn update_gauges(state: &ClusterState) {
 async fn send(
     queue: QueueContext,
     client: ForgeClient,
-    one: PendingStatus,
+    one: QueuedStatus,
     message: Message,
     at: Option<Fence>,
-) -> SendResult {
-    let PendingStatus { run, job, repo, .. } = one;
+) -> StatusResult {
+    let QueuedStatus { run, job, repo, .. } = one;
     let options = queue.notify_settings();
-    let sent = |outcome| SendResult { run, repo, outcome };
+    let sent = |outcome| StatusResult { run, repo, outcome };
     let token = match options.vault.open(&message.name, Purpose::Statuses, &message.token.0) {
         Ok(token) => token,
         Err(error) => {

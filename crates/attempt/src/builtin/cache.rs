@@ -155,9 +155,9 @@ async fn restore_files(ctx: &StepContext, entry: &CacheEntry, paths: Paths) -> R
     let home =
         container_files.as_ref().map(|container_files| container_files.home.clone()).unwrap_or_default();
     let (workspace, limits, size) = (ctx.directories.workspace.clone(), ctx.node.options.cache, entry.size);
-    let (owner, writing) = (ctx.owner().await.map_err(|e| e.to_string())?, ctx.write_guard.clone());
+    let (owner, write_guard) = (ctx.owner().await.map_err(|e| e.to_string())?, ctx.write_guard.clone());
     let unpack = move |container: &mut dyn io::Write| {
-        let _writing = writing;
+        let _write_guard = write_guard;
         let places = Places { workspace: &workspace, owner, home: &home, container };
         caches::unpack(archive, size, &paths, limits, places).map(drop).map_err(io::Error::other)
     };

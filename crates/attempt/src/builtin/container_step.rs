@@ -40,7 +40,7 @@ pub(crate) async fn run(
     with: &RawInputs,
 ) -> Result<ContainerStepOutput, String> {
     let node = &ctx.node;
-    let beside = node
+    let sidecars = node
         .executor
         .beside()
         .ok_or("this node runs jobs as plain processes, so it cannot run container steps")?;
@@ -79,7 +79,7 @@ pub(crate) async fn run(
     let image = match image {
         Image::Name(name) => {
             let name = image_name(&name).to_owned();
-            beside.ensure_image_as(&name, credentials.as_ref()).await.map_err(|e| e.to_string())?;
+            sidecars.ensure_image_as(&name, credentials.as_ref()).await.map_err(|e| e.to_string())?;
             name
         }
         Image::Dockerfile { source, directory, file } => {
@@ -88,7 +88,7 @@ pub(crate) async fn run(
             match tokio::fs::read_to_string(&image_file).await {
                 Ok(image) if already_exists => image,
                 _ => {
-                    let image = build_image(ctx, beside, source.as_deref(), &directory, &file).await?;
+                    let image = build_image(ctx, sidecars, source.as_deref(), &directory, &file).await?;
                     let written = tokio::fs::write(&image_file, &image).await;
                     written.map_err(|error| format!("cannot write {}: {error}", image_file.display()))?;
                     image
@@ -119,7 +119,7 @@ pub(crate) async fn run(
     };
     let source =
         ImageSource { executor: &*node.executor, name: &spec.image, credentials: credentials.as_ref() };
-    let start = || beside.start_beside(spec.clone(), true);
+    let start = || sidecars.start_beside(spec.clone(), true);
     let started = if is_pulled { source.with_repull(start).await } else { start().await };
     let (id, mut output) = started.map_err(|e| e.to_string())?;
     while let Some(bytes) = output.next().await {
@@ -197,7 +197,7 @@ fn split_arguments(text: &str) -> Vec<String> {
 /// Builds the image of an action from its Dockerfile. The output becomes part of the step's.
 async fn build_image(
     ctx: &StepContext,
-    beside: &dyn Beside,
+    sidecars: &dyn Beside,
     source: Option<&ActionSource>,
     directory: &str,
     file: &str,
@@ -221,7 +221,7 @@ async fn build_image(
         opened.map_err(|error| format!("cannot open the directory of {}: {error}", whole.display()))?;
     let context = format!("/proc/self/fd/{}/.", opened.as_raw_fd());
     let built = async {
-        let built = beside.build_image(Path::new(&context), &name, ctx.resources, &say).await;
+        let built = sidecars.build_image(Path::new(&context), &name, ctx.resources, &say).await;
         drop(say);
         built
     };

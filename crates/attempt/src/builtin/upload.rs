@@ -124,12 +124,12 @@ async fn selector(
 ) -> Result<impl FnOnce() -> Result<Selection, Error> + Send + use<>, String> {
     let (layout, container_files) = layout_for_paths(ctx, &paths).await?;
     let (limits, blobs) = (ctx.node.artifact_limits(), ctx.node.blobs.clone());
-    let (directory, writing) = (ctx.directories.staging.join("artifact"), ctx.write_guard.clone());
+    let (directory, write_guard) = (ctx.directories.staging.join("artifact"), ctx.write_guard.clone());
     Ok(move || {
         let stage = container_files.map(|container_files| {
             let take: Take = Box::new(move |path| {
                 // The next step must wait until the stage is removed.
-                let _writing = &writing;
+                let _write_guard = &write_guard;
                 Ok(container_files
                     .download_tar(path)?
                     .map(|from| Box::new(CancellableReader { from, cancel: cancel.clone() }) as _))

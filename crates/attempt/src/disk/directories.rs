@@ -102,18 +102,9 @@ impl AttemptDirectory {
 
     /// The directories that a new container must find empty.
     fn job_directories(&self) -> [&PathBuf; 8] {
-        let Self {
-            control,
-            workspace,
-            workspace_parent: around_workspace,
-            staging,
-            temp,
-            actions,
-            runtimes,
-            engine,
-            ..
-        } = self;
-        [control, workspace, around_workspace, staging, temp, actions, runtimes, engine]
+        let Self { control, workspace, workspace_parent, staging, temp, actions, runtimes, engine, .. } =
+            self;
+        [control, workspace, workspace_parent, staging, temp, actions, runtimes, engine]
     }
 
     /// Mounts that every container of the attempt gets: the event and the temporary directory.

@@ -65,9 +65,9 @@ impl JobInputs {
         variables: &Variables,
         tokens: Tokens,
     ) -> Result<Self, String> {
-        let mut known = Vec::new();
-        Self::build(node, attempt, slot, directories, variables, tokens, &mut known)
-            .map_err(|why| mask_secrets(&why, &known))
+        let mut fixed_variables = Vec::new();
+        Self::build(node, attempt, slot, directories, variables, tokens, &mut fixed_variables)
+            .map_err(|why| mask_secrets(&why, &fixed_variables))
     }
 
     /// Does the work of [`JobInputs::read`]. Adds secrets to `secrets_to_mask` as soon as they are known, because
@@ -132,7 +132,7 @@ impl JobInputs {
             temp: &temp,
             debug: is_debug_enabled(&secrets),
         };
-        let (known, contexts) = if spec.expressions {
+        let (fixed_variables, contexts) = if spec.expressions {
             let contexts = contexts::job_contexts(&state, attempt.job, &facts, &job_secrets, variables)?;
             // Values passed to a called workflow must be masked too.
             for (name, value) in contexts::secret_values(&contexts) {
@@ -161,7 +161,7 @@ impl JobInputs {
             event: Arc::clone(&run.event),
             repo: repo.clone(),
             has_toolkit: false,
-            fixed_variables: known,
+            fixed_variables,
             contexts,
             secrets,
             workflow_path: Arc::clone(&run.path),
@@ -190,8 +190,8 @@ impl JobInputs {
             |name| format!("volume {name} is empty and ends with the job: this run's trust level is too low");
         inputs.restriction_notices.extend(inputs.containers.temporary_volumes.iter().map(temporary));
         inputs.size.has_memory_option = inputs.containers.extras.options.memory.is_some();
-        if let Some(beside) = node.executor.beside().filter(|_| spec.expressions) {
-            let called = |part: &Part| beside.called(attempt, part, slot);
+        if let Some(sidecars) = node.executor.beside().filter(|_| spec.expressions) {
+            let called = |part: &Part| sidecars.called(attempt, part, slot);
             inputs.contexts.push(("job".to_owned(), inputs.containers.context(called)));
         }
         inputs.image = match container.image.is_empty() {

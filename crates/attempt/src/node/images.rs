@@ -24,7 +24,9 @@ pub(crate) struct ImageSource<'a> {
 impl ImageSource<'_> {
     pub(crate) async fn pull(self) -> Result<(), Error> {
         match (self.credentials, self.executor.beside()) {
-            (Some(credentials), Some(beside)) => beside.ensure_image_as(self.name, Some(credentials)).await,
+            (Some(credentials), Some(sidecars)) => {
+                sidecars.ensure_image_as(self.name, Some(credentials)).await
+            }
             _ => self.executor.ensure_image(self.name).await,
         }
     }
@@ -67,10 +69,10 @@ impl PinnedImages {
 
 /// Evicts images and volumes whenever that is necessary. Never returns.
 pub(crate) async fn keep_within_budget(executor: &dyn Executor, pinned: &PinnedImages) {
-    let Some(beside) = executor.beside() else { return std::future::pending().await };
+    let Some(sidecars) = executor.beside() else { return std::future::pending().await };
     let mut was_over = false;
     loop {
-        match beside.evict(&pinned.names(), &record_eviction).await {
+        match sidecars.evict(&pinned.names(), &record_eviction).await {
             Ok(Usage { bytes, budget }) => {
                 gauge!(ENGINE_USED).set(bytes as f64);
                 gauge!(ENGINE_BUDGET).set(budget as f64);

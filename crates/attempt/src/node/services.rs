@@ -115,7 +115,7 @@ impl NodeServices {
     }
 
     /// Ends all containers of an attempt except the job's own. Retries until the executor answers.
-    pub(crate) async fn remove_side_containers(&self, attempt: AttemptId, fence: Fence) {
+    pub(crate) async fn remove_sidecars(&self, attempt: AttemptId, fence: Fence) {
         while let Err(error) = self.try_remove_containers(attempt, fence, |part| *part != Part::Job).await {
             tracing::warn!(%attempt, %error, "cannot remove the services of an attempt yet; its slot stays taken");
             tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
@@ -156,8 +156,9 @@ impl NodeServices {
     /// Takes ownership of the files that the containers of a job's engine wrote, so that this process can delete
     /// them. Call this before the engine is removed.
     pub(crate) async fn reclaim_engine_files(&self, engine: &ContainerId) {
-        let Some(beside) = self.executor.beside() else { return };
-        if let Err(error) = beside.give_back(engine, &[WORKSPACE, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await {
+        let Some(sidecars) = self.executor.beside() else { return };
+        if let Err(error) = sidecars.give_back(engine, &[WORKSPACE, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await
+        {
             tracing::warn!(id = engine.0, %error, "cannot take back the files of a job's Docker engine");
         }
     }

@@ -194,9 +194,9 @@ impl ActionProvider {
     }
 
     pub(crate) async fn detect_libc(&self) -> Result<Libc, containers::Error> {
-        let Some(beside) = self.node.executor.beside() else { return Ok(Libc::Glibc) };
+        let Some(sidecars) = self.node.executor.beside() else { return Ok(Libc::Glibc) };
         let musl = format!("/lib/ld-musl-{}.so.1", std::env::consts::ARCH);
-        let has = |path| beside.image_has(&self.image, path);
+        let has = |path| sidecars.image_has(&self.image, path);
         // An image with glibc may also have musl installed, and the other way round.
         let is_musl = has(ALPINE_MARKER).await? || has(&musl).await? && !has(GLIBC_LOADER).await?;
         Ok(if is_musl { Libc::Musl } else { Libc::Glibc })

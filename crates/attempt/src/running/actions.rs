@@ -27,8 +27,8 @@ pub(super) async fn tool_cache(
         .inputs
         .tool_cache_repo
         .filter(|_| !is_taken && !ActionNeeds::from_steps(&running.inputs.spec.steps).node.is_empty());
-    let Some((repo, beside)) = repo.zip(running.node.executor.beside()) else { return Ok(None) };
-    let id = running.retry_executor(|| image.with_repull(|| beside.image_id(image.name))).await?;
+    let Some((repo, sidecars)) = repo.zip(running.node.executor.beside()) else { return Ok(None) };
+    let id = running.retry_executor(|| image.with_repull(|| sidecars.image_id(image.name))).await?;
     Ok(Some(Volume::for_tools(repo, running.task.slot, &id, TOOL_CACHE)))
 }
 

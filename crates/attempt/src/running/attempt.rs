@@ -117,7 +117,7 @@ impl RunningAttempt {
     }
 
     /// Whether the attempt may have containers besides the job's own.
-    pub(super) fn has_other_containers(&self) -> bool {
+    pub(super) fn may_have_sidecars(&self) -> bool {
         let is_container = |action: &Action| match action {
             Action::Program(program) => matches!(program.runtime, Runtime::Container { .. }),
             other => matches!(other, Action::Docker { .. }),
@@ -149,18 +149,18 @@ impl RunningAttempt {
         Duration::from_secs(u64::from(self.inputs.spec.timeout_seconds))
     }
 
-    /// Ends the attempt if its preparation takes longer than the job's time limit. `doing` completes "timed
+    /// Ends the attempt if its preparation takes longer than the job's time limit. `activity` completes "timed
     /// out ...".
     pub(super) async fn with_deadline<T>(
         &self,
         deadline: Instant,
-        doing: &str,
+        activity: &str,
         work: impl Future<Output = Result<T, StartError>>,
     ) -> Result<T, StartError> {
         let done = self.unless_ended(tokio::time::timeout_at(deadline, work)).await?;
         done.unwrap_or_else(|_| {
             let why = format!(
-                "timed out {doing} after the job's limit of {}",
+                "timed out {activity} after the job's limit of {}",
                 duration::format(self.time_limit().as_millis() as u64)
             );
             Err(StartError::Ended(Outcome::TimedOut, why))

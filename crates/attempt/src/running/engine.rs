@@ -1,4 +1,4 @@
-//! Gives a job a Docker engine of its own, if its repository may have that. The engine ends with the job.
+//! Starts a job's own Docker engine. The engine ends with the job.
 
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ pub(super) async fn start(
     };
     let node = Arc::clone(&running.node);
     let failed = |why: &str| StartError::Ended(Outcome::Failed, why.to_owned());
-    let beside = node.executor.beside();
-    let beside = beside
+    let sidecars = node.executor.beside();
+    let sidecars = sidecars
         .ok_or_else(|| failed("this node runs jobs as plain processes, so it cannot run Docker engines"))?;
     let image = &node.options.engine_image;
     let source = ImageSource { executor: &*node.executor, name: image, credentials: None };
@@ -60,7 +60,7 @@ pub(super) async fn start(
         lease: container_lease(&running.task),
     };
     let socket = format!("{SOCKET_DIRECTORY}/{ENGINE_SOCKET}");
-    let start = || beside.start_engine(spec.clone(), &socket);
+    let start = || sidecars.start_engine(spec.clone(), &socket);
     let started = running.retry_executor(|| source.with_repull(start));
     let id = running.with_deadline(deadline, "starting the job's Docker engine", started).await?;
     running.log.write_message(0, &format!("Docker engine: started {image}")).await;
@@ -70,11 +70,11 @@ pub(super) async fn start(
 /// Adds to the log why the job's own engine is gone, if it is: the steps have only seen failed connections.
 pub(super) async fn log_early_exit(running: &mut RunningAttempt) {
     let node = Arc::clone(&running.node);
-    let Some(beside) = node.executor.beside().filter(|_| running.inputs.containers.engine.is_some()) else {
+    let Some(sidecars) = node.executor.beside().filter(|_| running.inputs.containers.engine.is_some()) else {
         return;
     };
-    let id = beside.called(running.task.attempt, &Part::Engine, running.task.slot).id;
-    if let Ok(Standing::Ended(exit)) = beside.standing(&ContainerId(id)).await {
+    let id = sidecars.called(running.task.attempt, &Part::Engine, running.task.slot).id;
+    if let Ok(Standing::Ended(exit)) = sidecars.standing(&ContainerId(id)).await {
         let memory = if exit.oom_killed { " (out of memory)" } else { "" };
         running
             .log

@@ -45,7 +45,7 @@ struct FollowState {
     /// ignored until there is data again.
     ignores_wakeups: bool,
     /// Output of a step that the node itself runs.
-    lines: (mpsc::Sender<OutputChunk>, mpsc::Receiver<OutputChunk>),
+    output: (mpsc::Sender<OutputChunk>, mpsc::Receiver<OutputChunk>),
     /// Why this node ends the container, if it does.
     cause: Option<StopCause>,
     /// The init must end by this time. Then the executor ends the container.
@@ -87,7 +87,7 @@ pub(super) async fn follow_container(
         wakeup: running.directories.open_wakeup_fifo().ok(),
         was_woken: false,
         ignores_wakeups: false,
-        lines: mpsc::channel(64),
+        output: mpsc::channel(64),
         cause: None,
         exit_deadline: exit_deadline(running),
         poll_delay: None,
@@ -108,62 +108,62 @@ pub(super) async fn follow_container(
         // Biased and with one read of the spool per turn, so that a job that writes without end can still
         // be ended.
         tokio::select! {
-                    biased;
-                    () = running.task.kill.cancelled(), if !killed => {
-                        state.cause = Some(StopCause::Killed);
-                        state.abort_node_work();
-                        // Tell the init here too, not only below: an engine that hangs in an earlier stop must
-                        // not keep the job alive.
-                        running.send_to_init("kill");
-                        state.exit_deadline = Instant::now();
-                    }
-                    () = running.task.cancel.cancelled(), if state.cause.is_none() => {
-                        state.cause = Some(StopCause::Cancelled);
-                        state.abort_node_work();
-                        state.exit_deadline = request_cancel(running, );
-                    }
-                    exit = &mut ended => break exit,
-                    Some((order, done)) = state.node_steps.next() => {
-                        while let Ok((stream, bytes)) = state.lines.1.try_recv() {
-                            log_step_output(running, &mut state, stream, bytes).await;
-                        }
-                        finish_node_step(running, &mut state, order, done).await;
-                    }
-                    Some(answer) = state.lookups.next() => {
-                        if let Err(error) = running.log.record(answer).await {
-                            state.fail(StopCause::from_log_error(error));
-                        }
-                    }
-                    Some(done) = state.stops.join_next() => {
-                        if !matches!(done, Ok(Ok(()))) {
-                            tracing::error!(attempt = %running.task.attempt, ?done, "cannot stop a container; retrying");
-                        }
-                        state.exit_deadline = Instant::now() + EXECUTOR_RETRY_DELAY;
-                    }
-                    // Handled at the start of the loop.
-                    Ok(()) = running.task.paused.changed() => {}
-                    Some((paused, result)) = state.pausing.next_response() => {
-                        let paused_for = pausing::handle_response(running, &mut state.pausing, paused, result).await;
-                        // A container that is about to end has its own time limit.
-                        state.exit_deadline += if state.cause.is_none() { paused_for } else { Duration::ZERO };
-                    }
-                    () = tokio::time::sleep_until(state.exit_deadline),
-                        if state.stops.is_empty() && (state.cause.is_some() || !state.pausing.is_paused()) => {
-                        state.cause.get_or_insert(StopCause::Overdue);
-                        running.send_to_init("kill");
-                        let (node, id, is_paused) = (Arc::clone(&node), id.clone(), state.pausing.is_paused());
-        let task = async move {
-                            if killed && is_paused {
-                                return node.executor.remove(&id).await;
-                            }
-                            node.executor.stop(&id, Duration::ZERO).await
-                        };
-                        state.stops.spawn(task.in_current_span());
-                    }
-                    Some((stream, bytes)) = state.lines.1.recv() => log_step_output(running, &mut state, stream, bytes).await,
-                    () = wait_for_wakeup(&mut state.wakeup), if !state.ignores_wakeups => state.was_woken = true,
-                    () = sleep_if_idle(state.poll_delay) => {}
+            biased;
+            () = running.task.kill.cancelled(), if !killed => {
+                state.cause = Some(StopCause::Killed);
+                state.abort_node_work();
+                // Tell the init here too, not only below: an engine that hangs in an earlier stop must
+                // not keep the job alive.
+                running.send_to_init("kill");
+                state.exit_deadline = Instant::now();
+            }
+            () = running.task.cancel.cancelled(), if state.cause.is_none() => {
+                state.cause = Some(StopCause::Cancelled);
+                state.abort_node_work();
+                state.exit_deadline = request_cancel(running, );
+            }
+            exit = &mut ended => break exit,
+            Some((order, done)) = state.node_steps.next() => {
+                while let Ok((stream, bytes)) = state.output.1.try_recv() {
+                    log_step_output(running, &mut state, stream, bytes).await;
                 }
+                finish_node_step(running, &mut state, order, done).await;
+            }
+            Some(answer) = state.lookups.next() => {
+                if let Err(error) = running.log.record(answer).await {
+                    state.fail(StopCause::from_log_error(error));
+                }
+            }
+            Some(done) = state.stops.join_next() => {
+                if !matches!(done, Ok(Ok(()))) {
+                    tracing::error!(attempt = %running.task.attempt, ?done, "cannot stop a container; retrying");
+                }
+                state.exit_deadline = Instant::now() + EXECUTOR_RETRY_DELAY;
+            }
+            // Handled at the start of the loop.
+            Ok(()) = running.task.paused.changed() => {}
+            Some((paused, result)) = state.pausing.next_response() => {
+                let paused_for = pausing::handle_response(running, &mut state.pausing, paused, result).await;
+                // A container that is about to end has its own time limit.
+                state.exit_deadline += if state.cause.is_none() { paused_for } else { Duration::ZERO };
+            }
+            () = tokio::time::sleep_until(state.exit_deadline),
+                if state.stops.is_empty() && (state.cause.is_some() || !state.pausing.is_paused()) => {
+                state.cause.get_or_insert(StopCause::Overdue);
+                running.send_to_init("kill");
+                let (node, id, is_paused) = (Arc::clone(&node), id.clone(), state.pausing.is_paused());
+                let task = async move {
+                    if killed && is_paused {
+                        return node.executor.remove(&id).await;
+                    }
+                    node.executor.stop(&id, Duration::ZERO).await
+                };
+                state.stops.spawn(task.in_current_span());
+            }
+            Some((stream, bytes)) = state.output.1.recv() => log_step_output(running, &mut state, stream, bytes).await,
+            () = wait_for_wakeup(&mut state.wakeup), if !state.ignores_wakeups => state.was_woken = true,
+            () = sleep_if_idle(state.poll_delay) => {}
+        }
     };
     faults::at(Point::Exited).await;
     state.node_steps.shutdown().await;
@@ -267,16 +267,16 @@ fn start_node_step(running: &RunningAttempt, order: Order, state: &mut FollowSta
     let (slot, lease, resources) = (task.slot, container_lease(task), inputs.containers.resources);
     let (uploaded, engine, objects) =
         (running.uploaded(), running.engine_socket(), running.git_objects_mount());
-    let (workspace, size, weight) =
+    let (workspace, size, cpu_weight_millis) =
         (inputs.workspace.clone(), inputs.size, inputs.containers.extras.cpu_weight_millis);
-    let lines = OutputSender(state.lines.0.clone());
+    let output = OutputSender(state.output.0.clone());
     let credentials = match &order.what {
         What::Docker { image: Image::Name(image), .. } => {
             inputs.credentials_for(container_step::image_name(image))
         }
         _ => None,
     };
-    state.node_steps.start(order.number, |writing| async move {
+    state.node_steps.start(order.number, |write_guard| async move {
         let (number, what) = (order.number, order.what);
         let env = match &what {
             What::Native { env, .. } | What::Docker { env, .. } | What::Run { env, .. } => env.clone(),
@@ -288,7 +288,7 @@ fn start_node_step(running: &RunningAttempt, order: Order, state: &mut FollowSta
             slot,
             lease,
             resources,
-            cpu_weight_millis: weight,
+            cpu_weight_millis,
             size,
             workspace,
             repo,
@@ -299,8 +299,8 @@ fn start_node_step(running: &RunningAttempt, order: Order, state: &mut FollowSta
             order: number,
             env,
             uploaded,
-            output: lines,
-            write_guard: writing,
+            output,
+            write_guard,
         };
         match what {
             What::Native { what, version, with, post: None, .. } => {

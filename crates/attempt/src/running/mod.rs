@@ -27,7 +27,7 @@ use crate::steps::outcome::{StopCause, conclude};
 use crate::work::{AttemptResult, Task};
 use attempt::{RunningAttempt, StartError};
 
-/// Runs an attempt with its services. Ad hoc jobs have none.
+/// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither.
 pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
     let caches = contexts::cache_access(&node.replica.state(), attempt.job);
@@ -48,27 +48,27 @@ pub(crate) async fn run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
             }
         }
     }
-    let mut finished = open_and_run(node, task).boxed().await;
+    let mut result = open_and_run(node, task).boxed().await;
     if let Some(server) = server
         && let Some(Some(warning)) = kill.run_until_cancelled(server.finish()).await
     {
         tracing::warn!(%attempt, warning, "a job lost a part of its build cache");
-        annotate(&mut finished.annotations, warning);
+        annotate(&mut result.annotations, warning);
     }
-    finished
+    result
 }
 
-/// Runs an attempt. When this returns, nothing of the attempt runs any more, so it may be given to another
+/// When this returns, nothing of the attempt runs any more, so it may be given to another
 /// node.
 async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
     match RunningAttempt::open(Arc::clone(&node), task).await {
         Ok(running) => run_to_end(running).await,
-        Err(finished) => {
+        Err(result) => {
             if adopted {
                 node.remove_containers(attempt, fence).await;
             }
-            finished
+            result
         }
     }
 }
@@ -76,14 +76,14 @@ async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
 async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
     let running = &mut owned;
     let (outcome, reason) = match start::start_container(running).await {
-        Ok((id, still)) => {
+        Ok((id, is_paused)) => {
             faults::at(Point::Started).await;
-            let end = follow::follow_container(running, &id, still).await;
+            let end = follow::follow_container(running, &id, is_paused).await;
             if end.0 == Outcome::Failed {
                 engine::log_early_exit(running).await;
             }
-            if running.has_other_containers() {
-                running.node.remove_side_containers(running.task.attempt, running.task.fence).await;
+            if running.may_have_sidecars() {
+                running.node.remove_sidecars(running.task.attempt, running.task.fence).await;
             }
             end
         }

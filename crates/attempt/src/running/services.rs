@@ -34,7 +34,7 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
     let node = Arc::clone(&running.node);
     let failed = |why: String| StartError::Ended(Outcome::Failed, why);
     let none = "this node runs jobs as plain processes, so it cannot run services";
-    let beside = node.executor.beside().ok_or_else(|| failed(none.to_owned()))?;
+    let sidecars = node.executor.beside().ok_or_else(|| failed(none.to_owned()))?;
     let mut started = Vec::new();
     for service in running.inputs.containers.services.clone() {
         let (image, credentials) = (&service.container.image, credentials(&service.container));
@@ -44,14 +44,14 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
         let pulled = running.retry_executor(|| source.pull());
         running.with_deadline(deadline, &doing, pulled).await?;
         let spec = container_spec(running, &service).map_err(failed)?;
-        let start = || beside.start_beside(spec.clone(), false);
+        let start = || sidecars.start_beside(spec.clone(), false);
         let (id, _) = running.retry_executor(|| source.with_repull(start)).await?;
         running.log.write_message(0, &format!("service {}: started {image}", service.name)).await;
         started.push((service.name, id));
     }
     for (name, id) in &started {
         let health = async {
-            let health = tokio::time::timeout_at(deadline, wait_until_healthy(beside, name, id)).await;
+            let health = tokio::time::timeout_at(deadline, wait_until_healthy(sidecars, name, id)).await;
             let why = || {
                 format!(
                     "timed out waiting for service {name} to be healthy after the job's limit of {}",
@@ -60,7 +60,7 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
             };
             match health {
                 Ok(health) => health,
-                Err(_) => Err(failure_with_output(beside, id, Outcome::TimedOut, why()).await),
+                Err(_) => Err(failure_with_output(sidecars, id, Outcome::TimedOut, why()).await),
             }
         };
         if let Err(ServiceFailure { outcome, why, output }) = running.unless_ended(health).await? {
@@ -71,13 +71,17 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
             return Err(StartError::Ended(outcome, why));
         }
     }
-    if running.inputs.containers.is_on_host { forward_ports(running, beside, &started).await } else { Ok(()) }
+    if running.inputs.containers.is_on_host {
+        forward_ports(running, sidecars, &started).await
+    } else {
+        Ok(())
+    }
 }
 
 /// Tells the init which services must be reachable at `localhost`, before the job's container starts.
 async fn forward_ports(
     running: &mut RunningAttempt,
-    beside: &dyn Beside,
+    sidecars: &dyn Beside,
     started: &[(String, ContainerId)],
 ) -> Result<(), StartError> {
     let mut forwards = String::new();
@@ -85,7 +89,7 @@ async fn forward_ports(
         if service.ports.is_empty() {
             continue;
         }
-        let Some(address) = running.retry_executor(|| beside.address(id)).await? else { continue };
+        let Some(address) = running.retry_executor(|| sidecars.address(id)).await? else { continue };
         for (port, at) in &service.ports {
             if port.udp {
                 let output =
@@ -142,10 +146,14 @@ struct ServiceFailure {
     output: Vec<u8>,
 }
 
-async fn wait_until_healthy(beside: &dyn Beside, name: &str, id: &ContainerId) -> Result<(), ServiceFailure> {
+async fn wait_until_healthy(
+    sidecars: &dyn Beside,
+    name: &str,
+    id: &ContainerId,
+) -> Result<(), ServiceFailure> {
     let mut pause = HEALTH_BACKOFF.first;
     let why = loop {
-        match beside.standing(id).await {
+        match sidecars.standing(id).await {
             Ok(Standing::Well) => return Ok(()),
             Ok(Standing::Unwell(output)) => break format!("service {name} is unhealthy: {output}"),
             Ok(Standing::Ended(exit)) => {
@@ -162,15 +170,15 @@ async fn wait_until_healthy(beside: &dyn Beside, name: &str, id: &ContainerId) -
         tokio::time::sleep(pause).await;
         pause = HEALTH_BACKOFF.next(Some(pause));
     };
-    Err(failure_with_output(beside, id, Outcome::Failed, why).await)
+    Err(failure_with_output(sidecars, id, Outcome::Failed, why).await)
 }
 
 async fn failure_with_output(
-    beside: &dyn Beside,
+    sidecars: &dyn Beside,
     id: &ContainerId,
     outcome: Outcome,
     why: String,
 ) -> ServiceFailure {
-    let output = beside.last_output(id, FAILURE_LOG_LINES).await.unwrap_or_default();
+    let output = sidecars.last_output(id, FAILURE_LOG_LINES).await.unwrap_or_default();
     ServiceFailure { outcome, why, output }
 }

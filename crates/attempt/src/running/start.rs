@@ -72,9 +72,9 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     accepted.map_err(|why| StartError::Ended(Outcome::Lost, why))?;
     faults::at(Point::Accepted).await;
     running.start_requested = true;
-    if running.has_other_containers() {
+    if running.may_have_sidecars() {
         // Left by an earlier process. No step has used them.
-        node.remove_side_containers(running.task.attempt, running.task.fence).await;
+        node.remove_sidecars(running.task.attempt, running.task.fence).await;
     }
     services::start(running, deadline).await?;
     let engine = engine::start(running, deadline).await?;

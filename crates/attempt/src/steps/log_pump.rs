@@ -77,7 +77,7 @@ impl PumpState {
                 self.driver.clear_name(*step);
             }
         }
-        let (mut words, mut last_step) = (String::new(), 0);
+        let (mut message, mut last_step) = (String::new(), 0);
         for (at, note) in notes {
             let (step, content) = match note {
                 Note::Summary { .. } | Note::Named { .. } | Note::Detached { .. } => continue,
@@ -91,7 +91,7 @@ impl PumpState {
                     continue;
                 }
                 Note::Said { step, words: more } => {
-                    words.extend(["troupe: ", &more, "\n"]);
+                    message.extend(["troupe: ", &more, "\n"]);
                     last_step = step;
                     (step, None)
                 }
@@ -104,13 +104,13 @@ impl PumpState {
             // message too.
             let Some(content) = content else { continue };
             if self.logged_notes == self.copier.notes() {
-                self.copier.say(at, step, &words, Some(content))?;
+                self.copier.say(at, step, &message, Some(content))?;
             }
             self.logged_notes += 1;
-            words.clear();
+            message.clear();
         }
-        if !words.is_empty() && !self.is_replaying {
-            self.copier.say(clock::now(), last_step, &words, None)?;
+        if !message.is_empty() && !self.is_replaying {
+            self.copier.say(clock::now(), last_step, &message, None)?;
         }
         Ok(())
     }
@@ -217,8 +217,8 @@ impl LogPump {
     }
 
     /// Writes a message of the node into the log.
-    pub(crate) async fn write_message(&mut self, step: u16, words: &str) {
-        let line: Arc<str> = format!("troupe: {words}\n").into();
+    pub(crate) async fn write_message(&mut self, step: u16, message: &str) {
+        let line: Arc<str> = format!("troupe: {message}\n").into();
         if let Err(error) =
             self.with_state(move |state| state.copier.say(clock::now(), step, &line, None)).await
         {
@@ -241,8 +241,8 @@ impl LogPump {
     }
 
     /// Replaces secrets in a text by `***`.
-    pub(crate) fn masked(&self, words: &str) -> String {
-        self.state.as_ref().map_or_else(|| words.to_owned(), |state| state.copier.masked(words))
+    pub(crate) fn masked(&self, message: &str) -> String {
+        self.state.as_ref().map_or_else(|| message.to_owned(), |state| state.copier.masked(message))
     }
 
     /// Copies the rest, syncs it to disk, and ends the log.

@@ -51,7 +51,7 @@ const EXTERNAL_KILL_CODES: [i64; 3] = [128 + 9, 128 + 15, 255];
 const PERMIT_EXPIRED_CODES: [i64; 2] = [permit::RAN_OUT as i64, permit::TOO_LATE as i64];
 
 /// Returns the outcome and the reason. The init's report counts first, because it saw the steps. But a cancel
-/// that nobody `cancel_requested` for means that the node or the container was ended from outside, so the job counts as
+/// that nobody requested means that the node or the container was ended from outside, so the job counts as
 /// lost.
 pub(crate) fn conclude(
     cause: Option<StopCause>,

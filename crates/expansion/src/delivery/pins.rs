@@ -29,14 +29,14 @@ pub struct ActionPins {
 impl ActionPins {
     /// Must be called inside a Tokio runtime.
     pub fn new(mirrors: Mirrors, rules: Arc<Rules>, shared: Vec<CloneUrl>) -> Self {
-        let (known, transient_error) = (Mutex::default(), Mutex::default());
-        Self { mirrors, rules, shared, cache: known, transient_error, runtime: Handle::current() }
+        let (cache, transient_error) = (Mutex::default(), Mutex::default());
+        Self { mirrors, rules, shared, cache, transient_error, runtime: Handle::current() }
     }
 
     pub fn pin(&self, at: &Remote) -> Pinned {
-        let known = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&at.place()).cloned();
-        if let Some(known) = known {
-            return known;
+        let cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&at.place()).cloned();
+        if let Some(cache) = cache {
+            return cache;
         }
         let found = self.look_up(at);
         self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(at.place(), found.clone());
