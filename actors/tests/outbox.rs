@@ -15,7 +15,7 @@ use domain::{
     JobId, Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome, Reply, RepoId, Resources, RunId, Sealed,
     SpecBytes, StatusApi,
 };
-use fixtures::{AttemptProgress, FakeForge, Trouble};
+use fixtures::{FakeForge, Told, Trouble};
 use git::Mirrors;
 use secrets::{Purpose, Vault};
 
@@ -203,15 +203,12 @@ fn new_run(id: RunId) -> NewRun {
 }
 
 /// Waits for statuses. Uses a blocking thread, because the fixture blocks.
-async fn told(
-    forge: &Arc<FakeForge>,
-    wanted: impl Fn(&[AttemptProgress], usize) -> bool + Send + 'static,
-) -> Vec<AttemptProgress> {
+async fn told(forge: &Arc<FakeForge>, wanted: impl Fn(&[Told], usize) -> bool + Send + 'static) -> Vec<Told> {
     let forge = Arc::clone(forge);
     tokio::task::spawn_blocking(move || forge.wait(PATIENCE, wanted)).await.unwrap().unwrap()
 }
 
-fn states(told: &[AttemptProgress]) -> Vec<&str> {
+fn states(told: &[Told]) -> Vec<&str> {
     told.iter().map(|one| one.state.as_str()).collect()
 }
 
@@ -229,14 +226,10 @@ async fn each_forge_gets_its_own_status_values_in_order() {
     ] {
         world.repo(number, kind, &forge);
         let of = format!("team/app{number}");
-        let seen = |told: Vec<AttemptProgress>| {
-            told.into_iter().filter(|one| one.repository == of).collect::<Vec<_>>()
-        };
+        let seen = |told: Vec<Told>| told.into_iter().filter(|one| one.repository == of).collect::<Vec<_>>();
         let ended = {
             let of = of.clone();
-            move |told: &[AttemptProgress], word: &str| {
-                told.iter().any(|one| one.repository == of && one.state == word)
-            }
+            move |told: &[Told], word: &str| told.iter().any(|one| one.repository == of && one.state == word)
         };
         let job = world.push(number, number * 10, true);
         let (first, last) = (words[0], *words.last().unwrap());
