@@ -22,7 +22,7 @@ use crate::connection::Caller;
 use crate::disk::{self, Disk, SharedDisk, whole};
 use crate::planted::{self, Bug};
 use crate::random::Random;
-use crate::server::Node;
+use crate::state_machine::RaftHandle;
 use crate::store::{Store, WeakStore, upgrade};
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{self, Probe, Request, Response};
@@ -35,7 +35,7 @@ pub const TOKEN_FILE: &str = "admin-token";
 
 pub(crate) struct Plan {
     pub store: WeakStore,
-    pub raft: Node,
+    pub raft: RaftHandle,
     pub caller: Caller,
     pub me: Probe,
     pub clock: SharedClock,
@@ -105,10 +105,10 @@ impl Plan {
             }
             if probe.initialized {
                 said.once(format!(
-                    "{seed} already belongs to a cluster, and this node is new: to add it, run `troupe \
-                     cluster remove {name}` if it was a member before, `troupe token create {name} --right \
-                     join`, then here `troupe node --join TOKEN` with the present certificate and key moved \
-                     away",
+                    "{seed} already belongs to a cluster, and this node is new\n\
+                     hint: if it was a member before, run `troupe cluster remove {name}`\n\
+                     hint: create a join token with `troupe token create {name} --right join`\n\
+                     hint: move this node's certificate and key away, then run `troupe node --join TOKEN` here",
                     name = self.me.name
                 ));
                 return None;

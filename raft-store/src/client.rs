@@ -16,10 +16,11 @@ use crate::clock::SystemClock;
 use crate::connection::{Caller, Connection};
 use crate::disk::LocalDisk;
 use crate::members::{Book, Joined};
+use crate::outcome::{Committed, ProposeError};
 use crate::proposer::{Proposals, Proposer};
 use crate::space::Space;
 use crate::state_machine::View;
-use crate::store::{Committed, Leadership, ProposeError};
+use crate::status::Leadership;
 use crate::transport::Transport;
 use crate::wire::{Request, Response, Standing};
 

@@ -20,6 +20,7 @@ mod metrics;
 mod network;
 mod on_behalf;
 mod options;
+mod outcome;
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
 #[cfg(not(feature = "planted-bugs"))]
@@ -36,6 +37,7 @@ mod snapshot_dir;
 mod snapshot_due;
 mod space;
 mod state_machine;
+mod status;
 mod store;
 mod stored;
 pub mod transport;
@@ -55,9 +57,11 @@ pub use members::{
 pub use metrics::describe as describe_metrics;
 pub use on_behalf::OnBehalf;
 pub use options::{Compaction, OpenError, Options, Timings};
+pub use outcome::{Committed, ProposeError};
 pub use runtime::Runtime;
 pub use snapshot::{SnapshotError, SnapshotFile};
 pub use space::Space;
 pub use state_machine::{Applied, StateMachine, View};
-pub use store::{Committed, Leadership, ProposeError, Status, Store};
+pub use status::{Leadership, Status};
+pub use store::Store;
 pub use types::{NodeAddress, Proposal, TypeConfig};

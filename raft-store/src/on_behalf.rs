@@ -4,7 +4,8 @@ use domain::{Command, NodeId};
 
 use crate::asked::Bearer;
 use crate::members::{Ask, MembersError, Told};
-use crate::store::{Committed, ProposeError, Store};
+use crate::outcome::{Committed, ProposeError};
+use crate::store::Store;
 
 /// Makes the changes that the holder of a token may make.
 #[derive(Clone, Copy)]

@@ -21,11 +21,11 @@ use crate::asked::{Asked, Bearer, Group, Judged, Source, group};
 use crate::clock::{Clock, SharedClock};
 use crate::connection::{CallError, Caller, Connection};
 use crate::metrics::{PROPOSE_SECONDS, WRITE_SECONDS};
+use crate::outcome::{Committed, ProposeError};
 use crate::planted::{self, Bug};
-use crate::server::Node;
 use crate::space::Space;
-use crate::state_machine::View;
-use crate::store::{Committed, Leadership, ProposeError};
+use crate::state_machine::{RaftHandle, View};
+use crate::status::Leadership;
 use crate::types::{NodeAddress, Proposal};
 use crate::wire::{Proposed, Request, Response};
 
@@ -112,11 +112,12 @@ impl Proposals {
 /// Writes commands if this node leads, its disk has room, and the asker is allowed to. Returns one answer for
 /// each command, in order.
 pub(crate) async fn write(
-    raft: &Node,
+    raft: &RaftHandle,
     view: &View,
     clock: &dyn Clock,
     space: Space,
-    (source, groups): (Source, Vec<Group>),
+    source: Source,
+    groups: Vec<Group>,
     deadline: Instant,
 ) -> Vec<Proposed> {
     let (mut kept, mut held) = (Vec::new(), Vec::new());
@@ -145,7 +146,7 @@ pub(crate) async fn write(
 
 /// Whether this node leads and has applied everything that earlier leaders committed. Only then may it refuse
 /// a command because of its state.
-fn knows_all(raft: &Node) -> bool {
+fn knows_all(raft: &RaftHandle) -> bool {
     let metrics = raft.metrics();
     let now = metrics.borrow_watched();
     let applied = now.last_applied.as_ref().map(|last| last.leader_id.term);
@@ -167,7 +168,12 @@ fn hold_back(state: &ClusterState, space: Space, (command, judged): Judged) -> R
     }
 }
 
-async fn append(raft: &Node, clock: &dyn Clock, commands: Vec<Allowed>, deadline: Instant) -> Vec<Proposed> {
+async fn append(
+    raft: &RaftHandle,
+    clock: &dyn Clock,
+    commands: Vec<Allowed>,
+    deadline: Instant,
+) -> Vec<Proposed> {
     let count = commands.len();
     if count == 0 {
         return Vec::new();
@@ -203,7 +209,7 @@ async fn append(raft: &Node, clock: &dyn Clock, commands: Vec<Allowed>, deadline
 }
 
 /// The index that a linearizable read must wait for. Only the leader knows it.
-pub(crate) async fn read_index(raft: &Node) -> Result<LogIndex, String> {
+pub(crate) async fn read_index(raft: &RaftHandle) -> Result<LogIndex, String> {
     if planted::is(Bug::StaleRead) {
         return Ok(0);
     }
@@ -214,7 +220,7 @@ pub(crate) async fn read_index(raft: &Node) -> Result<LogIndex, String> {
 /// Takes pending commands and answers each of them exactly once.
 pub(crate) struct Proposer {
     /// This node's Raft. None for a client that is not a member; it forwards everything.
-    pub raft: Option<Node>,
+    pub raft: Option<RaftHandle>,
     pub clock: SharedClock,
     pub caller: Caller,
     pub leadership: watch::Receiver<Leadership>,
@@ -295,7 +301,7 @@ struct Route {
 impl Route {
     /// Carries a batch until every command is answered. Returns the connection to the leader if it still
     /// works.
-    async fn carry(mut self, raft: Option<Node>, mut batch: Vec<Pending>) -> Option<(u64, Connection)> {
+    async fn carry(mut self, raft: Option<RaftHandle>, mut batch: Vec<Pending>) -> Option<(u64, Connection)> {
         loop {
             // Commands whose callers have timed out are certainly not in the log. Drop them.
             batch = expire(batch);
@@ -308,7 +314,7 @@ impl Route {
                 (_, Some(raft)) => {
                     let space = *self.space.borrow();
                     let (view, clock) = (&self.caller.view, &*self.clock);
-                    write(raft, view, clock, space, (Source::Here, groups), last_deadline(&batch)).await
+                    write(raft, view, clock, space, Source::Here, groups, last_deadline(&batch)).await
                 }
                 (Some((leader, address)), None) => self.forward(*leader, address.clone(), groups).await,
                 (None, None) => vec![Proposed::NotLeader; batch.len()],
@@ -414,16 +420,6 @@ fn expire(batch: Vec<Pending>) -> Vec<Pending> {
         drop(pending.answer.send(Err(ProposeError::Unavailable)));
     }
     rest
-}
-
-impl Committed {
-    /// Returns the reply, or the refusal of the state machine as an error.
-    pub fn accepted(self) -> Result<Reply, domain::Refusal> {
-        match self.reply {
-            Reply::Refused(refusal) => Err(refusal),
-            reply => Ok(reply),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -172,7 +172,7 @@ impl Recovery {
         if marked_joined(data_dir).map_err(failed(data_dir, "cannot read the mark"))?.is_some() {
             mark_joined(data_dir, cluster).map_err(failed(data_dir, "cannot write the mark"))?;
         }
-        go_on_alone(data_dir, (self.log, self.machine), last, (self.node, me), &state).await?;
+        go_on_alone(data_dir, self.log, self.machine, last, self.node, me, &state).await?;
         Ok(cluster)
     }
 }
@@ -195,9 +195,11 @@ pub(crate) fn failed(
 /// log.
 pub(crate) async fn go_on_alone(
     data_dir: &Path,
-    (mut log, machine): (LogStore, StateMachine),
+    mut log: LogStore,
+    machine: StateMachine,
     last: LogIdOf<TypeConfig>,
-    (node, me): (NodeId, NodeAddress),
+    node: NodeId,
+    me: NodeAddress,
     state: &ClusterState,
 ) -> Result<(), RecoverError> {
     let alone = Membership::new(vec![BTreeSet::from([node.0])], BTreeMap::from([(node.0, me)]));

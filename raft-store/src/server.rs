@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::NodeId;
+use openraft::Snapshot;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{VoteRequest, VoteResponse};
-use openraft::{Raft, Snapshot};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use crate::quarantine::{self, Quarantine};
 use crate::snapshot::SnapshotFile;
 use crate::snapshot_dir::SnapshotDir;
 use crate::space::Space;
-use crate::state_machine::{StateMachine, View};
+use crate::state_machine::{RaftHandle, View};
 use crate::transport::{Channel, Listener};
 use crate::types::TypeConfig;
 use crate::wire::{self, Frame, Hello, Probe, Request, Response, Standing, Welcome};
@@ -35,10 +35,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// ([`crate::connection::REST`]), so that no request meets a closing link.
 pub(crate) const IDLE: Duration = Duration::from_secs(60);
 
-pub(crate) type Node = Raft<TypeConfig, StateMachine>;
-
 pub(crate) struct Server {
-    pub raft: Node,
+    pub raft: RaftHandle,
     pub view: View,
     pub me: Probe,
     /// The nodes of a new cluster that this node sees.

@@ -9,11 +9,10 @@
 use domain::{ClusterState, LogIndex};
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::server::Node;
-use crate::state_machine::View;
+use crate::state_machine::{RaftHandle, View};
 
 /// Requests snapshots until Raft ends. They are at least `least` entries apart.
-pub(crate) async fn run(raft: Node, view: View, least: u64) {
+pub(crate) async fn run(raft: RaftHandle, view: View, least: u64) {
     let mut metrics = raft.metrics();
     // The index of the last snapshot when a new one was requested, so that each one is requested only once.
     let mut asked = None;

@@ -5,7 +5,7 @@
 //! Votes and purges of the log continue: they fit into the space that the log has reserved.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use domain::Command;
@@ -13,13 +13,9 @@ use tokio::sync::watch;
 
 use crate::LogStore;
 use crate::disk::{SharedDisk, blocking};
-use crate::members::Members;
-use crate::store::Leadership;
 
 /// Pause between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Pause between two attempts to hand over leadership. The other nodes may be short of space, too.
-const AGAIN: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Space {
@@ -74,35 +70,6 @@ pub(crate) async fn watch(
             }
         }
         tokio::time::sleep(INTERVAL).await;
-    }
-}
-
-/// Hands over leadership when this node leads and its disk is short of space. Otherwise it would refuse new
-/// work for the whole cluster. This node does not know whether the next leader has enough space; that node
-/// checks for itself.
-pub(crate) async fn give_way(
-    mut space: watch::Receiver<Space>,
-    mut leadership: watch::Receiver<Leadership>,
-    members: Arc<Members>,
-) {
-    loop {
-        if *space.borrow_and_update() != Space::Enough && leadership.borrow_and_update().is_me {
-            match members.hand_over(None).await {
-                Ok(leader) => tracing::warn!(%leader, "the disk is nearly full: handed over leadership"),
-                Err(error) => {
-                    tracing::warn!(%error, "the disk is nearly full, but this node still leads")
-                }
-            }
-            tokio::time::sleep(AGAIN).await;
-        }
-        let changed = tokio::select! {
-            biased;
-            changed = space.changed() => changed,
-            changed = leadership.changed() => changed,
-        };
-        if changed.is_err() {
-            return;
-        }
     }
 }
 

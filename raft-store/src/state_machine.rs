@@ -33,6 +33,8 @@ const EFFECTS_KEPT: usize = 4096;
 /// The buffer for the changes of a batch keeps room for this many.
 const BATCH_CHANGES: usize = 4096;
 
+pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
+
 #[derive(Debug, Clone, Default)]
 pub struct Applied {
     /// The index of the last applied entry. 0 before the first one.
@@ -325,7 +327,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 // Do not return this error: Raft would stop for good. The incomplete file is already removed,
                 // and the log is not purged until a snapshot succeeds.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                    tracing::error!(%error, "no space for a snapshot; retrying in {} s", ROOM.as_secs());
+                    tracing::error!(%error, "no space for a snapshot; retrying in {}", common::duration::format(ROOM.as_millis() as u64));
                     tokio::time::sleep(ROOM).await;
                 }
                 done => return done,

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use domain::{ChangeId, ClusterState, Command, Effect, LogIndex, NodeId, Release, Reply};
+use domain::{ChangeId, ClusterState, Command, Effect, LogIndex, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{Config, Raft, RaftMetrics, ServerState};
+use openraft::{Config, Raft};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,10 +21,13 @@ use crate::disk::{self, SharedDisk};
 use crate::members::{self, Book, Joined, Members, Rules};
 use crate::network::Network;
 use crate::options::{OpenError, Options, Timings, config};
+use crate::outcome::{Committed, ProposeError};
 use crate::proposer::{Proposals, Proposer, read_index};
 use crate::quarantine::{self, Quarantine};
-use crate::server::{Node, Receiver, Server};
-use crate::types::{NodeAddress, TypeConfig};
+use crate::server::{Receiver, Server};
+use crate::state_machine::RaftHandle;
+use crate::status::{Leadership, Status};
+use crate::types::NodeAddress;
 use crate::wire::{Probe, Request, Response};
 use crate::{LogStore, Space, StateMachine, View, bootstrap, metrics, snapshot_due, space, stored};
 
@@ -34,76 +37,6 @@ const READ_AGAIN: Duration = Duration::from_millis(50);
 /// Timeout for the last users of the log to stop after Raft has ended.
 const CLOSING: Duration = Duration::from_secs(30);
 
-/// Why a proposal was not confirmed as committed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ProposeError {
-    /// Certainly not committed: no leader was found in time. Try again later.
-    #[error("timed out looking for a leader; nothing was changed, try again")]
-    Unavailable,
-    /// May or may not be committed: the connection to the leader was lost.
-    #[error("lost the leader during the change; it may or may not have been made")]
-    Unknown,
-    /// Certainly not committed.
-    #[error("command too large: {size} bytes, the limit is {limit}")]
-    TooLarge { size: usize, limit: usize },
-    /// Certainly not committed: the leader's disk is nearly full.
-    #[error("not enough disk space on the leader (raft.min_free_mib); nothing was changed")]
-    NoSpace,
-    /// Certainly not committed: a node of the cluster runs a release that does not know the command.
-    #[error(
-        "this needs release {needed} on every node, and the cluster is at {release}; upgrade all nodes, then try again"
-    )]
-    NotYet {
-        /// The first release that knows the command.
-        needed: Release,
-        /// The release that the cluster has agreed on.
-        release: Release,
-    },
-    #[error("this node is shutting down")]
-    Stopped,
-    /// Certainly not committed: the asker is not allowed to.
-    #[error("the leader refused this: {why}")]
-    Denied { why: String },
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Committed {
-    /// The reply of the state machine.
-    pub reply: Reply,
-    /// The index of the log entry.
-    pub index: LogIndex,
-}
-
-/// The leader as this node knows it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Leadership {
-    pub term: u64,
-    /// The leader's id and address. None during an election.
-    pub leader: Option<(u64, NodeAddress)>,
-    /// Whether this node leads.
-    pub is_me: bool,
-}
-
-/// The status of a store, for people.
-#[derive(Debug, Clone)]
-pub struct Status {
-    pub leadership: Leadership,
-    /// The index of the last log entry. 0 before the first one.
-    pub last_log: LogIndex,
-    /// The index of the last applied entry.
-    pub applied: LogIndex,
-    /// The index of the last entry in the newest snapshot. 0 without a snapshot.
-    pub snapshot: LogIndex,
-    pub voters: Vec<NodeId>,
-    /// A change of the voters is in progress. Until it ends, a majority of the old voters is needed as well.
-    pub changing: bool,
-    pub learners: Vec<NodeId>,
-    /// How many entries each member is behind. Only set on the leader.
-    pub lag: Vec<(NodeId, u64)>,
-    /// Set when Raft has stopped for good. The process must end then.
-    pub fatal: Option<String>,
-}
-
 /// The replicated state of the cluster as this node has it. Clones share the store.
 #[derive(Clone)]
 pub struct Store {
@@ -111,7 +44,7 @@ pub struct Store {
 }
 
 pub(crate) struct Inner {
-    raft: Node,
+    raft: RaftHandle,
     view: View,
     caller: Caller,
     proposals: Proposals,
@@ -247,8 +180,9 @@ impl Store {
             forward_timeout: timings.propose,
         };
         tasks.spawn(proposer.run(pending, shutdown.clone()));
-        let way = space::give_way(space.clone(), leadership.clone(), Arc::clone(&members));
-        tasks.spawn(until(shutdown.clone(), way));
+        let hand_over =
+            members::hand_over_on_low_disk(space.clone(), leadership.clone(), Arc::clone(&members));
+        tasks.spawn(until(shutdown.clone(), hand_over));
         let inner = Inner {
             raft: raft.clone(),
             view,
@@ -428,7 +362,7 @@ impl Store {
 
     #[must_use]
     pub fn status(&self) -> Status {
-        status_of(&self.inner.raft.metrics().borrow_watched(), self.inner.caller.from)
+        Status::from_metrics(&self.inner.raft.metrics().borrow_watched(), self.inner.caller.from)
     }
 
     /// Resolves with the reason when Raft has stopped for good, for example after a disk error. The process
@@ -455,7 +389,10 @@ impl Store {
         let mut open = self.inner.log_open.clone();
         let closed = async { while open.changed().await.is_ok() {} };
         if tokio::time::timeout(CLOSING, closed).await.is_err() {
-            tracing::warn!("the log is still in use {} s after the store was stopped", CLOSING.as_secs());
+            tracing::warn!(
+                "the log is still in use {} after the store was stopped",
+                common::duration::format(CLOSING.as_millis() as u64)
+            );
         }
     }
 }
@@ -491,39 +428,16 @@ async fn open_at<T: Send + 'static>(
     opened.map_err(|source| OpenError::Storage { what, path, source })
 }
 
-fn status_of(metrics: &RaftMetrics<TypeConfig>, me: u64) -> Status {
-    let membership = metrics.membership_config.membership();
-    let address = |id: u64| membership.get_node(&id).cloned().unwrap_or_default();
-    let last_log = metrics.last_log_index.unwrap_or(0);
-    let behind = |index: Option<u64>| last_log.saturating_sub(index.unwrap_or(0));
-    let replication = metrics.replication.iter().flatten();
-    Status {
-        leadership: Leadership {
-            term: metrics.current_term,
-            leader: metrics.current_leader.map(|id| (id, address(id))),
-            is_me: metrics.current_leader == Some(me) && metrics.state == ServerState::Leader,
-        },
-        last_log,
-        applied: metrics.last_applied.map_or(0, |id| id.index),
-        snapshot: metrics.snapshot.map_or(0, |id| id.index),
-        voters: membership.voter_ids().map(NodeId).collect(),
-        changing: membership.get_joint_config().len() > 1,
-        learners: membership.learner_ids().map(NodeId).collect(),
-        lag: replication.map(|(id, at)| (NodeId(*id), behind(at.map(|at| at.index)))).collect(),
-        fatal: metrics.running_state.as_ref().err().map(ToString::to_string),
-    }
-}
-
 /// Whenever Raft's metrics change, publishes the leader, the gauges and a failure of Raft.
 async fn watch_raft(
-    raft: Node,
+    raft: RaftHandle,
     me: u64,
     sender: watch::Sender<Leadership>,
     failed: watch::Sender<Option<String>>,
 ) {
     let mut receiver = raft.metrics();
     loop {
-        let status = status_of(&receiver.borrow_watched(), me);
+        let status = Status::from_metrics(&receiver.borrow_watched(), me);
         metrics::record(&status, NodeId(me));
         sender.send_if_modified(|before| {
             let changed = *before != status.leadership;

@@ -136,7 +136,7 @@ fn takes_value(name: &str) -> bool {
 fn set(options: &mut ContainerOptions, name: &str, value: String) -> Result<(), Error> {
     let bad = |why: &str| refused(format!("{name}={value:?} {why}"));
     let time = || duration(&value).ok_or_else(|| bad("is not a time such as 500ms, 10s or 1m30s"));
-    let size = || bytes(&value).ok_or_else(|| bad("is not a size such as 64m or 2g"));
+    let size = || parse_size(&value).ok_or_else(|| bad("is not a size such as 64m or 2g"));
     match name {
         "--health-cmd" => options.health.command = Some(value),
         "--health-interval" => options.health.interval = Some(time()?),
@@ -241,7 +241,8 @@ pub fn split(text: &str) -> Result<Vec<String>, Error> {
     }
 }
 
-/// Parses a duration in Go's notation: numbers with units, such as `1m30s`.
+/// Parses a duration in Go's notation: numbers with units, such as `1m30s`. `common::duration` would refuse
+/// `.5s`, `1.s` and `0.0001h`, which Docker accepts.
 fn duration(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
@@ -267,19 +268,13 @@ fn duration(text: &str) -> Option<Duration> {
 }
 
 /// Parses a size such as `64m`. Units are powers of 1024.
-fn bytes(text: &str) -> Option<u64> {
-    let lower = text.to_ascii_lowercase();
-    let trimmed = lower.strip_suffix("ib").or(lower.strip_suffix('b')).unwrap_or(&lower);
-    let (number, shift) = match trimmed.chars().last()? {
-        'k' => (&trimmed[..trimmed.len() - 1], 10),
-        'm' => (&trimmed[..trimmed.len() - 1], 20),
-        'g' => (&trimmed[..trimmed.len() - 1], 30),
-        't' => (&trimmed[..trimmed.len() - 1], 40),
-        _ => (trimmed, 0),
-    };
-    let number: f64 = number.parse().ok().filter(|number: &f64| number.is_finite() && *number > 0.0)?;
-    let found = number * (1_u64 << shift) as f64;
-    (found >= 1.0 && found < i64::MAX as f64).then_some(found as u64)
+fn parse_size(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_alphabetic()).len());
+    // Docker also accepts a sign and an exponent, as in `1e9`.
+    let number: f64 = number.trim_end().parse().ok()?;
+    common::size::parse(&format!("{number}{unit}"), 1)
+        .ok()
+        .filter(|bytes| (1..i64::MAX as u64).contains(bytes))
 }
 
 fn cpus(text: &str) -> Option<u32> {
@@ -425,6 +420,16 @@ mod tests {
         ] {
             let error = parse(text).err().map(|error| error.to_string()).unwrap_or_default();
             assert!(error.contains(words), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn sizes_are_read_as_docker_reads_them() {
+        for text in ["512", "512b", ".5k", "0.5KB", "0.5 KiB", "+512", "5.12e2"] {
+            assert_eq!(parse_size(text), Some(512), "{text}");
+        }
+        for text in ["", "0", "0.5", "m", "1e400", "9999999t"] {
+            assert_eq!(parse_size(text), None, "{text}");
         }
     }
 

@@ -1,11 +1,10 @@
 //! Divides a job's memory between its container and its services: together they get what the node has
 //! reserved for the job. CPU is not divided, because what one container does not use the others may. Pure.
 
+use common::size::MIB;
 use domain::Resources;
 
 use super::Error;
-
-const MIB: u64 = 1 << 20;
 
 /// The resources of the job's own container, then those of each service. A service gets the memory that its
 /// options name, in bytes. The job's container and the services without such an option share the rest

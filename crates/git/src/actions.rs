@@ -104,7 +104,7 @@ impl Mirrors {
         if self.resolve(mirror, &tag.git_ref).await.as_ref() == Some(&tag.commit) {
             return Ok(());
         }
-        self.fetch_action(repository, mirror, (&tag.git_ref, &tag.git_ref)).await
+        self.fetch_action(repository, mirror, &tag.git_ref, &tag.git_ref).await
     }
 
     /// Has a mirror of its own, because the other one is shallow.
@@ -117,7 +117,7 @@ impl Mirrors {
         let lock = self.lock(&mirror);
         let _one_at_a_time = lock.lock().await;
         self.open_action(&mirror).await?;
-        self.fetch(&mirror, &repository.url, (&point.git_ref, &point.commit), repository.trust).await?;
+        self.fetch(&mirror, &repository.url, &point.git_ref, &point.commit, repository.trust).await?;
         let commit = self.resolve(&mirror, &point.commit).await;
         Ok((mirror, commit.ok_or_else(|| missing(repository, &point.commit))?))
     }
@@ -220,11 +220,12 @@ impl Mirrors {
         repository: &ActionRepository,
         commit: &str,
         staging: &Path,
-        (actions, path): (&Path, &str),
+        actions: &Path,
+        path: &str,
     ) -> Result<(), Error> {
         self.extract_action(repository, commit, staging, None).await?;
         let (tree, actions, parts) = (staging.to_owned(), actions.to_owned(), components(path)?);
-        blocking("move the action's files", move || move_in(&tree, (&actions, &parts), None, None)).await
+        blocking("move the action's files", move || move_in(&tree, &actions, &parts, None, None)).await
     }
 
     /// Removes mirrors of actions that have not been used for a long time, except those being fetched.
@@ -307,7 +308,7 @@ impl Mirrors {
         };
         // The server shows the commit of an annotated tag under the tag's name with `^{}`.
         let names: Vec<_> = names.into_iter().flat_map(|name| [format!("{name}^{{}}"), name]).collect();
-        let reach = Reach::open(&repository.url, repository.trust, (&self.root, &mirror)).await?;
+        let reach = Reach::open(&repository.url, repository.trust, &self.root, &mirror).await?;
         let mut args = vec!["ls-remote"];
         args.extend(options);
         args.extend(["--end-of-options", &reach.url]);
@@ -372,7 +373,7 @@ impl Mirrors {
             return Ok((mirror, commit));
         }
         // The ref tells the server at the next fetch which files are already here.
-        self.fetch_action(repository, &mirror, (id, &format!("refs/troupe/{id}"))).await?;
+        self.fetch_action(repository, &mirror, id, &format!("refs/troupe/{id}")).await?;
         let commit = self.resolve(&mirror, id).await.ok_or_else(|| missing(repository, id))?;
         Ok((mirror, commit))
     }
@@ -383,9 +384,10 @@ impl Mirrors {
         &self,
         repository: &ActionRepository,
         mirror: &Path,
-        (from, to): (&str, &str),
+        from: &str,
+        to: &str,
     ) -> Result<(), Error> {
-        let reach = Reach::open(&repository.url, repository.trust, (&self.root, mirror)).await?;
+        let reach = Reach::open(&repository.url, repository.trust, &self.root, mirror).await?;
         let git = Git::new(mirror, self.fetch_timeout).asking(&reach);
         let fetch = |how: &[&str], what: &[&str]| {
             let mut args = vec!["fetch", "--quiet", "--no-tags", "--no-recurse-submodules"];

@@ -91,7 +91,7 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
         if let Some(owner) = owner {
             give(&tree, owner)?;
         }
-        move_in(&tree, (&workspace, &parts), owner, earlier.as_deref())?;
+        move_in(&tree, &workspace, &parts, owner, earlier.as_deref())?;
         safe_fs::remove_tree(&staging)
     });
     match moved.await {
@@ -121,7 +121,7 @@ impl Checkout {
             submodules.fill(tree, &commit, &mut said).await?;
         }
         if let Some(from) = &self.large_files {
-            said.push(lfs::fill(tree, (&self.mirror, &self.commit), from, self.timeout).await?);
+            said.push(lfs::fill(tree, &self.mirror, &self.commit, from, self.timeout).await?);
         }
         match &self.objects_seen_at {
             Some(objects) => staged::share(tree, objects).await?,
@@ -179,7 +179,8 @@ pub(super) fn give(directory: &Path, (user, group): (u32, u32)) -> io::Result<()
 /// directories on that path get the same owner, because git refuses to work in directories of another user.
 pub(super) fn move_in(
     tree: &Path,
-    (workspace, parts): (&Path, &[String]),
+    workspace: &Path,
+    parts: &[String],
     owner: Option<(u32, u32)>,
     earlier: Option<&[PathBuf]>,
 ) -> io::Result<()> {
@@ -257,11 +258,11 @@ mod tests {
         fs::write(tree.join("file"), "new")?;
         fs::write(outside.join("kept"), "old")?;
         std::os::unix::fs::symlink(&outside, workspace.join("sub"))?;
-        let refused = move_in(&tree, (&workspace, &["sub".to_owned()]), None, None).unwrap_err();
+        let refused = move_in(&tree, &workspace, &["sub".to_owned()], None, None).unwrap_err();
         assert!(is_symlink_error(&refused), "{refused}");
         assert_eq!(fs::read_to_string(outside.join("kept"))?, "old");
         // A symbolic link in the replaced directory is deleted, not followed.
-        move_in(&tree, (&workspace, &[]), None, None)?;
+        move_in(&tree, &workspace, &[], None, None)?;
         assert_eq!(fs::read_to_string(workspace.join("file"))?, "new");
         assert!(!workspace.join("sub").exists() && outside.join("kept").exists());
         Ok(())

@@ -16,11 +16,12 @@ impl Mirrors {
         &self,
         dir: &Path,
         from: &CloneUrl,
-        (git_ref, commit): (&str, &str),
+        git_ref: &str,
+        commit: &str,
         trust: Trust,
     ) -> Result<(), Error> {
         let begun = Instant::now();
-        let reach = Reach::open(from, trust, (&self.root, dir)).await?;
+        let reach = Reach::open(from, trust, &self.root, dir).await?;
         let url = reach.url.clone();
         let git = Git::new(dir, self.fetch_timeout).asking(&reach);
         let all = ["+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"];
@@ -58,7 +59,7 @@ impl Mirrors {
         trust: Trust,
         refspec: &str,
     ) -> Result<(), Error> {
-        let reach = Reach::open(url, trust, (&self.root, dir)).await?;
+        let reach = Reach::open(url, trust, &self.root, dir).await?;
         let args = [
             "fetch",
             "--quiet",

@@ -58,7 +58,7 @@ pub enum Error {
         url: String,
         source: egress::Refused,
     },
-    #[error("git {action} timed out after {seconds} s")]
+    #[error("git {action} timed out after {}", common::duration::format(seconds.saturating_mul(1000)))]
     TimedOut { action: String, seconds: u64 },
     #[error("git {action} wrote more than {limit} bytes; the repository is too large for this operation")]
     TooMuchOutput { action: String, limit: usize },

@@ -45,7 +45,7 @@ impl Mirrors {
         if tip == head {
             return Ok(Merged::Same);
         }
-        if let Some(merge) = self.merge_of_forge(base, (&tip, head), git_ref).await? {
+        if let Some(merge) = self.merge_of_forge(base, &tip, head, git_ref).await? {
             return Ok(Merged::Clean(merge));
         }
         let tree = match self.merged_tree(&dir, &tip, head).await? {
@@ -100,7 +100,8 @@ impl Mirrors {
     async fn merge_of_forge(
         &self,
         base: &Source,
-        parents: (&str, &str),
+        tip: &str,
+        head: &str,
         git_ref: &str,
     ) -> Result<Option<Merge>, Error> {
         let dir = self.dir(base.repo);
@@ -109,9 +110,9 @@ impl Mirrors {
         self.fetch_beside(&dir, &base.url, Trust::Registered, &format!("+{git_ref}:{git_ref}")).await?;
         let Some(commit) = self.resolve(&dir, git_ref).await else { return Ok(None) };
         let object = Git::new(&dir, self.fetch_timeout).run(&["cat-file", "commit", &commit]).await?;
-        let object = String::from_utf8(object).ok().filter(|object| {
-            object.len() <= MAX_OBJECT_BYTES && headers(object, "parent") == [parents.0, parents.1]
-        });
+        let object = String::from_utf8(object)
+            .ok()
+            .filter(|object| object.len() <= MAX_OBJECT_BYTES && headers(object, "parent") == [tip, head]);
         Ok(object.map(|object| Merge { git_ref: git_ref.to_owned(), commit, object }))
     }
 

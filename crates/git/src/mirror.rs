@@ -132,7 +132,13 @@ impl Mirrors {
         let dir = self.dir(source.repo);
         let lock = self.lock(&dir);
         let _one_at_a_time = lock.lock().await;
-        self.bring(&dir, source, Trust::Registered).await
+        self.init(&dir).await?;
+        if !source.commit.is_empty()
+            && let Some(commit) = self.resolve(&dir, &source.commit).await
+        {
+            return Ok(Point { git_ref: source.git_ref.clone(), commit });
+        }
+        self.fetch_source(&dir, source, Trust::Registered).await
     }
 
     /// The commit that a full ref points to, no older than `since`. Fetches only if there was no fetch since
@@ -161,7 +167,7 @@ impl Mirrors {
         if self.has_fetched(&dir, since) {
             return Ok(());
         }
-        self.fetch(&dir, &source.url, ("", ""), Trust::Registered).await
+        self.fetch(&dir, &source.url, "", "", Trust::Registered).await
     }
 
     fn has_fetched(&self, dir: &Path, since: Instant) -> bool {
@@ -177,7 +183,8 @@ impl Mirrors {
     pub(super) async fn ensure_submodule(
         &self,
         of: RepoId,
-        (url, trust): (CloneUrl, Trust),
+        url: CloneUrl,
+        trust: Trust,
         commit: &str,
     ) -> Result<PathBuf, Error> {
         let all = self.submodules(of);
@@ -186,28 +193,24 @@ impl Mirrors {
         let dir = all.join(&name[..40]);
         let lock = self.lock(&all);
         let _one_at_a_time = lock.lock().await;
-        // The mirror may have what was fetched with other credentials. While the server is down, it serves all.
-        if self.resolve(&dir, commit).await.is_some()
-            && let Err(refused @ Error::NoSuchCommit { .. }) =
-                self.check_access(&ActionRepository { url: url.clone(), trust }, commit).await
-        {
-            return Err(refused);
+        if self.resolve(&dir, commit).await.is_some() {
+            // The commit may have been fetched with other credentials. While the server is down, everyone gets it.
+            let access = self.check_access(&ActionRepository { url, trust }, commit).await;
+            if let Err(refused @ Error::NoSuchCommit { .. }) = access {
+                return Err(refused);
+            }
+        } else {
+            self.init(&dir).await?;
+            let source = Source { repo: of, url, git_ref: String::new(), commit: commit.to_owned() };
+            self.fetch_source(&dir, &source, trust).await?;
         }
-        let source = Source { repo: of, url, git_ref: String::new(), commit: commit.to_owned() };
-        self.bring(&dir, &source, trust).await?;
         mark_as_used(&dir)?;
         Ok(dir)
     }
 
-    async fn bring(&self, dir: &Path, source: &Source, trust: Trust) -> Result<Point, Error> {
-        self.init(dir).await?;
+    async fn fetch_source(&self, dir: &Path, source: &Source, trust: Trust) -> Result<Point, Error> {
         let point = |commit| Point { git_ref: source.git_ref.clone(), commit };
-        if !source.commit.is_empty()
-            && let Some(commit) = self.resolve(dir, &source.commit).await
-        {
-            return Ok(point(commit));
-        }
-        self.fetch(dir, &source.url, (&source.git_ref, &source.commit), trust).await?;
+        self.fetch(dir, &source.url, &source.git_ref, &source.commit, trust).await?;
         let found = match (source.commit.as_str(), source.git_ref.as_str()) {
             ("", "") => self.find(dir, &self.default_branch(source.repo).await?).await,
             ("", git_ref) => self.find(dir, git_ref).await,

@@ -129,7 +129,7 @@ impl Submodules {
         }
         let mut why = String::new();
         for (url, trust) in tries {
-            match self.mirrors.ensure_submodule(self.repo, (url.clone(), trust), commit).await {
+            match self.mirrors.ensure_submodule(self.repo, url.clone(), trust, commit).await {
                 Ok(mirror) => return Ok((url, mirror)),
                 Err(error) => why = format!("{error}{hint}"),
             }

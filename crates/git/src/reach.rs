@@ -41,7 +41,8 @@ impl Reach {
     pub(super) async fn open(
         url: &CloneUrl,
         trust: Trust,
-        (root, mirror): (&Path, &Path),
+        root: &Path,
+        mirror: &Path,
     ) -> Result<Self, Error> {
         let found = resolve(url.host(), url.port(), trust).await;
         let found = found.map_err(|source| Error::Refused { url: url.redacted(), source })?;
@@ -58,7 +59,7 @@ impl Reach {
                     Trust::Registered => root.join(KNOWN_HOSTS),
                     Trust::Others => mirror.join(KNOWN_HOSTS),
                 };
-                reach.over_ssh(url, &found, (root, &known))?;
+                reach.over_ssh(url, &found, root, &known)?;
             }
             "git" => reach.url = at_address(url, &found),
             _ => reach.over_http(url, &found),
@@ -86,7 +87,8 @@ impl Reach {
         &mut self,
         url: &CloneUrl,
         found: &[SocketAddr],
-        (root, known): (&Path, &Path),
+        root: &Path,
+        known: &Path,
     ) -> Result<(), Error> {
         let io = |source| Error::Io { action: "make the file of the SSH key".to_owned(), source };
         let key = match url.credentials() {

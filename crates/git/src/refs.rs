@@ -24,7 +24,7 @@ impl Mirrors {
         let lock = self.lock(&dir);
         let _one_at_a_time = lock.lock().await;
         // The mirror may have had the commit before the ref included it.
-        self.fetch(&dir, &source.url, (&source.git_ref, &source.commit), Trust::Registered).await?;
+        self.fetch(&dir, &source.url, &source.git_ref, &source.commit, Trust::Registered).await?;
         if self.is_on_ref(&dir, &source.git_ref, &point.commit).await {
             return Ok(point);
         }
@@ -47,7 +47,7 @@ impl Mirrors {
         let lock = self.lock(&dir);
         let _one_at_a_time = lock.lock().await;
         // A branch may include it since the last fetch.
-        self.fetch(&dir, &source.url, (&source.git_ref, &source.commit), Trust::Registered).await?;
+        self.fetch(&dir, &source.url, &source.git_ref, &source.commit, Trust::Registered).await?;
         self.is_reachable(&dir, commit).await
     }
 

@@ -257,7 +257,7 @@ async fn large_files_are_fetched_with_the_repositorys_token_and_verified() -> Re
     left_over.set_modified(std::time::SystemTime::now() - left)?;
     for fetched in [2, 0] {
         let said = node.checkout(&url, &wanted, large).await?;
-        assert_eq!(said, [format!("large files: 3, 100026 bytes; fetched now: {fetched}")]);
+        assert_eq!(said, [format!("large files: 3, 97.7 KiB; fetched now: {fetched}")]);
         assert_eq!(node.read("a b/one.bin").as_deref(), Some("the first one"));
         assert_eq!(node.read("same.bin").as_deref(), Some("the first one"));
         assert_eq!(node.read("two.bin").map(|text| text.len()), Some(100_000));
@@ -334,7 +334,7 @@ async fn stored_large_files_are_verified_before_use() -> Result {
     for spoilt in ["the first", "the other one", ""] {
         fs::write(&kept, spoilt)?;
         let said = node.checkout(&url, &first, large).await?;
-        assert_eq!(said, ["large files: 1, 13 bytes; fetched now: 1"], "{spoilt}");
+        assert_eq!(said, ["large files: 1, 13 B; fetched now: 1"], "{spoilt}");
         assert_eq!(node.read("one.bin").as_deref(), Some("the first one"));
         assert_eq!(fs::read_to_string(&kept)?, "the first one");
     }
@@ -365,7 +365,7 @@ async fn unused_large_files_are_removed() -> Result {
         let long_ago = std::time::SystemTime::now() - Duration::from_secs(15 * 24 * 3600);
         for fetched in [1, 0] {
             let said = node.checkout(&url, &first, large).await?;
-            assert_eq!(said, [format!("large files: 1, 13 bytes; fetched now: {fetched}")]);
+            assert_eq!(said, [format!("large files: 1, 13 B; fetched now: {fetched}")]);
             assert_eq!((node.mirrors.forget(|_| true).await?, kept.exists()), (vec![], true), "just used");
             fs::File::open(&kept)?.set_modified(long_ago)?;
         }

@@ -11,7 +11,7 @@ use crate::files::Files;
 use crate::orders::Job;
 use crate::process::Ended;
 use crate::shared::{Limit, State};
-use crate::spool::now_ms;
+use crate::spool::{OrderId, now_ms};
 
 /// Further processes wait for a place, as on GitHub.
 const MAX_AT_ONCE: usize = 10;
@@ -28,10 +28,13 @@ impl Detached {
     /// The order's own time limit counts from when the process starts. See [`Job::process`] for the rest.
     pub fn start(
         job: &Arc<Job>,
-        (number, step): (u32, u16),
+        id: OrderId,
         run: Run,
-        (timeout_ms, deadline, heed): (u64, Option<Limit>, bool),
+        timeout_ms: u64,
+        deadline: Option<Limit>,
+        heed: bool,
     ) -> io::Result<Self> {
+        let number = id.number;
         let path = job.control.join(format!("output-{number}"));
         job.spool.hold(number, OpenOptions::new().read(true).write(true).create_new(true).open(&path)?);
         fs::remove_file(path)?;
@@ -49,7 +52,7 @@ impl Detached {
                 (_, false) => Ok((None, None, Outcome::Cancelled)),
                 _ => {
                     let until = shared.earlier(shared.after(timeout_ms), deadline);
-                    job.process((number, step), &run, files.as_ref(), until, heed)
+                    job.process(id, &run, files.as_ref(), until, heed)
                 }
             };
             shared.change(|s| s.detached.retain(|other| *other != number));

@@ -11,7 +11,7 @@ use crate::detached::Detached;
 use crate::files::Files;
 use crate::process::Ended;
 use crate::shared::{Limit, Shared, State};
-use crate::spool::Spool;
+use crate::spool::{OrderId, Spool};
 
 pub struct Job {
     pub plan: Plan,
@@ -45,7 +45,7 @@ impl Job {
                 Work::Host => self.obey(number, &order, None, &mut course)?,
                 Work::Detach(ref run) => self.obey(number, &order, Some(run), &mut course)?,
                 Work::Join { detached, cancel } => {
-                    self.join((number, order.step), (detached, cancel), &mut course)?
+                    self.join(number, order.step, detached, cancel, &mut course)?
                 }
                 Work::Run(ref run) => {
                     let outcome = self.obey(number, &order, Some(run), &mut course)?;
@@ -96,17 +96,19 @@ impl Job {
     /// Runs even after the job's deadline: the process has ended by then, and its output is still wanted.
     fn join(
         &self,
-        (number, step): (u32, u16),
-        (of, cancel): (u32, bool),
+        number: u32,
+        step: u16,
+        target: u32,
+        cancel: bool,
         course: &mut Course,
     ) -> io::Result<Outcome> {
         let detached = course
             .detached
-            .remove(&of)
-            .ok_or_else(|| io::Error::other(format!("order {of} is not detached")))?;
-        self.shared.change(|s| s.unwanted.extend(cancel.then_some(of)));
+            .remove(&target)
+            .ok_or_else(|| io::Error::other(format!("order {target} is not detached")))?;
+        self.shared.change(|s| s.unwanted.extend(cancel.then_some(target)));
         self.spool.append_at(detached.began_ms, step, FrameKind::OrderStarted { order: number })?;
-        self.spool.release(of)?;
+        self.spool.release(target)?;
         let ((exit_code, signal, outcome), files, ended_ms) = detached.join()?;
         let bad_files = files.map_or(Ok(0), |files| files.tell(&self.spool, step))?;
         self.notice(course)?;
@@ -138,13 +140,22 @@ impl Job {
         let (exit_code, signal, outcome) = match run {
             None => self.host(number, until, course),
             Some(run) if matches!(order.work, Work::Detach(_)) => {
-                let limits = (order.timeout_ms, course.deadline, !course.stopping);
-                course.detached.insert(number, Detached::start(self, (number, step), run.clone(), limits)?);
+                let id = OrderId { number, step };
+                let detached = Detached::start(
+                    self,
+                    id,
+                    run.clone(),
+                    order.timeout_ms,
+                    course.deadline,
+                    !course.stopping,
+                )?;
+                course.detached.insert(number, detached);
                 (None, None, Outcome::Succeeded)
             }
             Some(run) => {
                 let files = run.files.then(|| Files::make(&self.control, number)).transpose()?;
-                let ended = self.process((number, step), run, files.as_ref(), until, !course.stopping)?;
+                let ended =
+                    self.process(OrderId { number, step }, run, files.as_ref(), until, !course.stopping)?;
                 if let Some(files) = files {
                     bad_files = files.tell(&self.spool, step)?;
                 }

@@ -13,16 +13,17 @@ use init::wire::{FrameKind, Outcome, Run};
 use crate::files::Files;
 use crate::orders::Job;
 use crate::shared::{Limit, State};
+use crate::spool::OrderId;
 use crate::sys;
 
 /// Exit code, signal and outcome.
 pub type Ended = (Option<i32>, Option<i32>, Outcome);
 
 impl Job {
-    /// `of` is the order and its step. With `heed`, a cancel of the job ends the process.
+    /// With `heed`, a cancel of the job ends the process.
     pub fn process(
         &self,
-        of: (u32, u16),
+        id: OrderId,
         run: &Run,
         files: Option<&Files>,
         until: Option<Limit>,
@@ -30,7 +31,7 @@ impl Job {
     ) -> io::Result<Ended> {
         // PowerShell requires this extension.
         let ending = if run.argv.first().is_some_and(|program| program == "pwsh") { ".ps1" } else { "" };
-        let script = self.control.join(format!("script-{}{ending}", of.0));
+        let script = self.control.join(format!("script-{}{ending}", id.number));
         std::fs::write(&script, &run.script)?;
         let mut command = command(run, &script, self.home);
         command.current_dir(Path::new(&self.plan.workspace).join(&run.cwd)).process_group(0);
@@ -46,11 +47,11 @@ impl Job {
             spawned
         };
         match spawned {
-            Ok(child) => self.supervise(of, child, until, heed),
+            Ok(child) => self.supervise(id, child, until, heed),
             Err(error) => {
                 let folder = Path::new(&self.plan.workspace).join(&run.cwd);
                 let words = format!("troupe: {}\n", unstarted(run, &command, &folder, &error));
-                self.spool.append_output(of.0, of.1, FrameKind::Stderr(words.into_bytes()))?;
+                self.spool.append_output(id.number, id.step, FrameKind::Stderr(words.into_bytes()))?;
                 Ok((None, None, Outcome::Failed))
             }
         }
@@ -58,17 +59,17 @@ impl Job {
 
     fn supervise(
         &self,
-        of: (u32, u16),
+        id: OrderId,
         mut child: Child,
         until: Option<Limit>,
         heed: bool,
     ) -> io::Result<Ended> {
-        let number = of.0;
+        let number = id.number;
         if let Some(pipe) = child.stdout.take() {
-            self.pump(of, pipe, FrameKind::Stdout);
+            self.pump(id, pipe, FrameKind::Stdout);
         }
         if let Some(pipe) = child.stderr.take() {
-            self.pump(of, pipe, FrameKind::Stderr);
+            self.pump(id, pipe, FrameKind::Stderr);
         }
         let (pid, shared) = (child.id(), Arc::clone(&self.shared));
         thread::spawn(move || {
@@ -104,13 +105,13 @@ impl Job {
         Ok((status.code(), status.signal(), outcome))
     }
 
-    fn pump(&self, of: (u32, u16), pipe: impl io::Read + Send + 'static, kind: fn(Vec<u8>) -> FrameKind) {
+    fn pump(&self, id: OrderId, pipe: impl io::Read + Send + 'static, kind: fn(Vec<u8>) -> FrameKind) {
         let (spool, shared) = (Arc::clone(&self.spool), Arc::clone(&self.shared));
         thread::spawn(move || {
-            if let Err(error) = spool.pump(of, pipe, kind) {
-                eprintln!("troupe-init: cannot copy the output of order {}: {error}", of.0);
+            if let Err(error) = spool.pump(id, pipe, kind) {
+                eprintln!("troupe-init: cannot copy the output of order {}: {error}", id.number);
             }
-            shared.change(|s| *s.drained.entry(of.0).or_default() += 1);
+            shared.change(|s| *s.drained.entry(id.number).or_default() += 1);
         });
     }
 }

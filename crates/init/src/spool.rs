@@ -12,6 +12,13 @@ use init::wire::{Frame, FrameKind, MAX_CHUNK};
 const MAX_HELD_BYTES: u64 = 64 << 20;
 const MASK: &[u8] = b"add-mask";
 
+/// An order's number, and the step that it belongs to.
+#[derive(Debug, Clone, Copy)]
+pub struct OrderId {
+    pub number: u32,
+    pub step: u16,
+}
+
 #[derive(Debug)]
 pub struct Spool(Mutex<Inner>);
 
@@ -98,17 +105,12 @@ impl Spool {
 
     /// Copies a pipe to the spool until its end. Keeps reading after the order has ended, so that no process
     /// blocks on a full pipe.
-    pub fn pump(
-        &self,
-        (order, step): (u32, u16),
-        mut pipe: impl Read,
-        kind: fn(Vec<u8>) -> FrameKind,
-    ) -> io::Result<()> {
+    pub fn pump(&self, id: OrderId, mut pipe: impl Read, kind: fn(Vec<u8>) -> FrameKind) -> io::Result<()> {
         let mut chunk = vec![0; MAX_CHUNK];
         loop {
             match pipe.read(&mut chunk) {
                 Ok(0) => return Ok(()),
-                Ok(n) => self.append_output(order, step, kind(chunk[..n].to_vec()))?,
+                Ok(n) => self.append_output(id.number, id.step, kind(chunk[..n].to_vec()))?,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(e),
             }

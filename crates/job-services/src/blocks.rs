@@ -33,10 +33,14 @@ pub(crate) async fn put(
     request: &mut Request,
 ) -> Result<Response, Error> {
     match request.query("comp").as_deref() {
-        None => Arc::clone(&upload).add(WHOLE.to_owned(), request.file(job, limit).await?, limit).await?,
+        None => {
+            let (file, size) = request.file(job, limit).await?;
+            Arc::clone(&upload).add(WHOLE.to_owned(), file, size, limit).await?;
+        }
         Some("block") => {
             let name = block_name(&request.required("blockid")?);
-            Arc::clone(&upload).add(name, request.file(job, limit).await?, limit).await?;
+            let (file, size) = request.file(job, limit).await?;
+            Arc::clone(&upload).add(name, file, size, limit).await?;
         }
         Some("blocklist") => {
             let _turn = upload.turn().await.ok_or_else(|| Error::NotFound("the upload".to_owned()))?;

@@ -63,7 +63,7 @@ fn url_of(job: &Job, entry: &CacheEntry) -> String {
 }
 
 /// The best cache for a key and its alternatives, one on each line. Records its use.
-async fn best(job: &Job, (first, others): (&str, &str), version: &str) -> Result<Option<CacheEntry>, Error> {
+async fn best(job: &Job, first: &str, others: &str, version: &str) -> Result<Option<CacheEntry>, Error> {
     let keys = key::all(first, others)?;
     let found = job.caches.find(&job.state(), version_of(version), &keys).map(|(entry, _)| entry.clone());
     if let Some(entry) = &found {
@@ -75,7 +75,7 @@ async fn best(job: &Job, (first, others): (&str, &str), version: &str) -> Result
 pub(crate) async fn find(job: &Job, request: &Request) -> Result<Response, Error> {
     let (keys, version) = (request.required("keys")?, request.required("version")?);
     let (first, others) = keys.split_once(',').unwrap_or((&keys, ""));
-    let found = best(job, (first, &others.replace(',', "\n")), &version).await?;
+    let found = best(job, first, &others.replace(',', "\n"), &version).await?;
     let Some(entry) = found else { return Ok(response::empty(StatusCode::NO_CONTENT)) };
     Ok(response::json(&describe(job, &entry)))
 }
@@ -136,7 +136,7 @@ pub(crate) async fn add_chunk(
     if size != length {
         return Err(Error::Invalid(format!("Content-Range names {length} bytes, but the body has {size}")));
     }
-    upload.add(chunk_name(start), (file, size), limit(job)).await?;
+    upload.add(chunk_name(start), file, size, limit(job)).await?;
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
 

@@ -150,7 +150,8 @@ impl Upload {
     pub(crate) async fn add(
         self: Arc<Self>,
         part: String,
-        (file, size): (NamedTempFile, u64),
+        file: NamedTempFile,
+        size: u64,
         limit: Limit,
     ) -> Result<(), Error> {
         let add = move || {

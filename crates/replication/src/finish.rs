@@ -76,7 +76,8 @@ impl ClusterStorage {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        last.failures.push(format!("timed out after {:?} (storage.copy_timeout_ms)", self.copy_timeout()));
+        let timeout = common::duration::format(self.copy_timeout().as_millis() as u64);
+        last.failures.push(format!("timed out after {timeout} (storage.copy_timeout_ms)"));
         last
     }
 

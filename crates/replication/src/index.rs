@@ -18,7 +18,7 @@ pub enum IndexError {
     Refused(#[from] Refusal),
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    #[error("timed out waiting {} s for a leader of the cluster", PATIENCE.as_secs())]
+    #[error("timed out waiting {} for a leader of the cluster", common::duration::format(PATIENCE.as_millis() as u64))]
     TimedOut,
 }
 

@@ -78,7 +78,7 @@ pub enum Error {
     Connect { addr: String, source: std::io::Error },
     #[error("TLS handshake with {addr} failed: {source}")]
     Handshake { addr: String, source: std::io::Error },
-    #[error("timed out connecting to {addr} after {millis} ms")]
+    #[error("timed out connecting to {addr} after {}", common::duration::format(*millis as u64))]
     TimedOut { addr: String, millis: u128 },
     /// The two builds have no protocol version in common.
     #[error(

@@ -72,7 +72,7 @@ pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     warn(&lost, &sealed);
     let node = Backup::claim(data)?;
     let files = unpack(&backup, &complete, data).map_err(in_data)?;
-    let made = backup.restore(data, (node, me), api::now(), |digest| files.contains(digest)).await?;
+    let made = backup.restore(data, node, me, api::now(), |digest| files.contains(digest)).await?;
     if json {
         all["node"] = json!(node.to_string());
         all["new_cluster"] = json!(made.cluster.to_string());

@@ -101,7 +101,8 @@ impl Backup {
     pub async fn restore(
         &self,
         data_dir: &Path,
-        (node, me): (NodeId, NodeAddress),
+        node: NodeId,
+        me: NodeAddress,
         at: Timestamp,
         has: impl Fn(&[u8; 32]) -> bool,
     ) -> Result<Restored, RecoverError> {
@@ -133,7 +134,7 @@ impl Backup {
             .map_err(recovery::failed(data_dir, "cannot make the log"))?;
         let machine = StateMachine::open(disk, &data_dir.join("state"))
             .map_err(recovery::failed(data_dir, "cannot make the state"))?;
-        recovery::go_on_alone(data_dir, (log, machine), last, (node, me), &state).await?;
+        recovery::go_on_alone(data_dir, log, machine, last, node, me, &state).await?;
         Ok(Restored { cluster, interrupted: before.held.len(), dropped: notices.len() })
     }
 }

@@ -16,7 +16,8 @@ use super::ticket::{Ticket, hash};
 use super::{Ask, Members, MembersError, Told};
 use crate::asked::Bearer;
 use crate::connection::Connection;
-use crate::store::{ProposeError, Store};
+use crate::outcome::ProposeError;
+use crate::store::Store;
 use crate::wire::{Request, Response};
 
 /// How long a certificate is valid, in days.

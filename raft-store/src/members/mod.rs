@@ -10,6 +10,7 @@ mod hand_over;
 mod join;
 mod joined;
 mod manager;
+mod messages;
 mod only;
 mod requests;
 mod rules;
@@ -26,17 +27,19 @@ use domain::NodeId;
 use openraft::alias::{LogIdOf, StoredMembershipOf};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
-use serde::{Deserialize, Serialize};
+
 use tokio::sync::watch;
 use tokio::time::Instant;
 use transport::ca::Signer;
 
 pub(crate) use book::Book;
+pub(crate) use hand_over::hand_over_on_low_disk;
 pub use join::{JoinError, Newcomer, Papers};
 pub(crate) use joined::Joined;
 pub use joined::{mark_joined, marked_joined};
 pub(crate) use manager::run as manage;
-pub(crate) use requests::{Ask, Told};
+pub(crate) use messages::{Ask, Told};
+pub use messages::{Member, MembersError, Role};
 pub(crate) use rules::Rules;
 pub use rules::Voting;
 pub use standing::Removed;
@@ -47,60 +50,14 @@ pub use ticket::{NoTicket, Ticket};
 use crate::clock::SharedClock;
 use crate::connection::Caller;
 use crate::options::Timings;
-use crate::server::Node;
-use crate::state_machine::View;
-use crate::store::Leadership;
+use crate::state_machine::{RaftHandle, View};
+use crate::status::Leadership;
 use crate::types::{NodeAddress, TypeConfig};
 use rules::{Peer, Seen};
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member {
-    pub id: NodeId,
-    pub name: String,
-    /// The address of its cluster port, as `host:port`.
-    pub cluster_addr: String,
-    pub role: Role,
-    /// The member was removed. It leaves once the remaining members are a safe majority without it.
-    pub leaving: bool,
-    /// The number of log entries it lacks. Only the leader knows.
-    pub behind: Option<u64>,
-    /// How long the leader has not heard from it. Only the leader knows.
-    pub silent: Option<Duration>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Role {
-    Leader,
-    Voter,
-    /// Receives the whole log but does not vote.
-    Learner,
-    /// Admitted with a token, but not yet added by the leader.
-    Admitted,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum MembersError {
-    /// The change was certainly not made.
-    #[error("timed out looking for a leader; nothing was changed, try again")]
-    Unavailable,
-    /// The change may or may not have been made.
-    #[error("lost the leader during the change; it may or may not have been made")]
-    Unknown,
-    #[error("no member has the id {node}")]
-    NotFound { node: NodeId },
-    /// The request is harmful or makes no sense.
-    #[error("{what}: {why}")]
-    Refused {
-        /// What was refused.
-        what: String,
-        /// The reason, and what to do.
-        why: String,
-    },
-}
-
 /// Shared by all parts of this module.
 pub(crate) struct Members {
-    pub raft: Node,
+    pub raft: RaftHandle,
     pub view: View,
     pub caller: Caller,
     pub clock: SharedClock,

@@ -1,54 +1,20 @@
-//! The requests about members that nodes send each other, and the replies. Most of them only the leader can
-//! answer.
+//! Answers requests about members, or forwards them to the leader, which alone can answer most of them.
 
 use std::sync::Arc;
 
 use domain::{Command, Denial, NodeId, NodeName, Reply, Right};
-use serde::{Deserialize, Serialize};
+
 use tokio::time::Instant;
 
 use super::rules::{Peer, Seen, why_not_remove};
-use super::standing::Standing;
-use super::{Member, Members, MembersError, Role};
+
+use super::{Ask, Member, Members, MembersError, Role, Told};
 use crate::asked::{Bearer, Source};
 use crate::connection::Connection;
 use crate::proposer;
 use crate::space::Space;
-use crate::store::Leadership;
+use crate::status::Leadership;
 use crate::wire::{Proposed, Request, Response};
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Ask {
-    List,
-    /// Remove a member forever.
-    Remove(NodeId),
-    /// Hand over leadership to this node, or to the voter with the most complete log.
-    TransferLeader(Option<NodeId>),
-    /// Ask whether the sender is a member, and report its current address.
-    Standing {
-        cluster_addr: String,
-    },
-    /// Sign a certificate for an admitted node, if possible.
-    Sign {
-        node: NodeId,
-        csr_pem: String,
-    },
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Told {
-    Members(Vec<Member>),
-    Done,
-    /// The new leader.
-    Leader(NodeId),
-    Standing(Standing),
-    Failed(MembersError),
-    /// The node's certificate and those of the CA, in PEM.
-    Signed {
-        certificate: String,
-        ca: String,
-    },
-}
 
 impl Members {
     /// Answers a request of another node, which may act for a person.
@@ -217,8 +183,9 @@ impl Members {
         let command = Command::RemoveMember { node, name };
         let deadline = Instant::now() + self.timings.propose * 9 / 10;
         let (view, clock) = (&self.view, &*self.clock);
-        let asked = (Source::Here, vec![(bearer.cloned(), vec![Arc::new(command)])]);
-        let answers = proposer::write(&self.raft, view, clock, Space::Enough, asked, deadline).await;
+        let groups = vec![(bearer.cloned(), vec![Arc::new(command)])];
+        let answers =
+            proposer::write(&self.raft, view, clock, Space::Enough, Source::Here, groups, deadline).await;
         match answers.into_iter().next() {
             Some(Proposed::Committed { reply: Reply::Refused(refusal), .. }) => {
                 Err(refused(refusal.to_string()))

@@ -6,21 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::NodeId;
-use serde::{Deserialize, Serialize};
 
+use super::messages::Standing;
 use super::{Ask, Members, Told};
 use crate::types::NodeAddress;
 use crate::wire::{self, Request, Response};
-
-/// The status of a node, as reported by the member it asked.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Standing {
-    Member,
-    /// Not known to this member, perhaps not yet.
-    Unknown,
-    /// Removed. Holds the name it had.
-    Removed(String),
-}
 
 /// A node counts as cut off after this many election timeouts.
 const SILENT_ELECTIONS: u32 = 4;

@@ -65,6 +65,11 @@ impl Store {
         self.live_leader() == Some(NodeId(self.membership().id()))
     }
 
+    /// Call this before metrics are read. Raft reports no change when a leader loses its majority.
+    pub fn record_leadership(&self) {
+        metrics::gauge!(crate::metrics::LEADER).set(f64::from(u8::from(self.leads())));
+    }
+
     /// Removes a member forever, if the others are a safe majority without it. The removal is committed when
     /// this returns. Soon after, the node stops voting and leaves the membership.
     ///

@@ -136,7 +136,7 @@ impl Server {
         let deadline = Instant::now() + self.propose_timeout * 9 / 10;
         let space = *self.space.borrow();
         let (raft, view, clock) = (&self.raft, &self.view, &*self.clock);
-        let answers = proposer::write(raft, view, clock, space, (source, groups), deadline).await;
+        let answers = proposer::write(raft, view, clock, space, source, groups, deadline).await;
         let denied = answers.iter().filter_map(|answer| match answer {
             Proposed::Denied(why) => Some(why),
             _ => None,

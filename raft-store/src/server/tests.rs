@@ -10,6 +10,7 @@ use openraft::{EntryPayload, LogId, RaftSnapshotBuilder};
 use super::alone::{Alone, ME, Result, caller, identity};
 use super::*;
 use crate::Proposal;
+use crate::StateMachine;
 use crate::birth;
 use crate::connection::Caller;
 use crate::disk::LocalDisk;

@@ -103,7 +103,7 @@ async fn restore(nodes: &mut Nodes, n: usize, backup: &Backup, has: &[u8; 32]) -
     let data_dir = nodes.data_dir(n);
     let node = Backup::claim(&data_dir)?;
     let me = NodeAddress { name: format!("n{n}"), cluster_addr: nodes.addr(n).to_owned() };
-    let restored = backup.restore(&data_dir, (node, me), LATER, |digest| digest == has).await?;
+    let restored = backup.restore(&data_dir, node, me, LATER, |digest| digest == has).await?;
     nodes.start(n).await?;
     nodes.sees(n, "itself lead", |store| store.leadership().borrow().is_me).await?;
     Ok(restored)

@@ -19,10 +19,13 @@ use super::super::beside::{Beside, BesideSpec, Bytestream, Called, MadeWith, Sta
 use super::super::eviction::{Eviction, Kind, Usage};
 use super::super::{ContainerId, Error, Exit, Extras, Part};
 use super::answers::mended;
-use super::blame::{excerpt, request_error, start_error, status, words};
+use super::blame::{excerpt, ignore_missing, request_error, start_error, status, words};
+use super::engine::Engine;
 use super::images::is_hollow;
+use super::labels::NODE;
+use super::lifecycle::named;
 use super::networks::network_of;
-use super::{DockerExecutor, Engine, NODE, body, ignore_missing, own_engine};
+use super::{DockerExecutor, body, own_engine};
 
 /// Label of a volume: the repository that owns it.
 const REPO: &str = "troupe.repo";
@@ -88,12 +91,12 @@ impl Engine {
         self.make_volumes(&spec.extras).await?;
         let argv = self.argv(&spec).await?;
         let name = named(spec.attempt, &spec.part);
-        let (whose, lease) = ((spec.attempt, spec.fence, spec.part.clone()), spec.lease.clone());
+        let (attempt, fence, part, lease) = (spec.attempt, spec.fence, spec.part.clone(), spec.lease.clone());
         let mut body = body::beside(spec, self.node, &self.init, network, argv)?;
-        if whose.2 == Part::Engine {
+        if part == Part::Engine {
             own_engine::open(body.host_config.get_or_insert_default(), &self.engine_capabilities);
         }
-        let (id, ran) = self.make(&name, whose, body).await?;
+        let (id, ran) = self.make(&name, attempt, fence, part, body).await?;
         let output = match (heard, ran) {
             (false, _) => futures::stream::empty().boxed(),
             (true, false) => self.listen(&id).await?,
@@ -219,14 +222,6 @@ impl Engine {
         }
         Ok(())
     }
-}
-
-pub(super) fn named(attempt: AttemptId, part: &Part) -> String {
-    let name = match part {
-        Part::Job => format!("troupe-{attempt}"),
-        part => format!("troupe-{attempt}-{part}"),
-    };
-    name.replace(['/', ':'], "-")
 }
 
 impl Beside for DockerExecutor {

@@ -159,6 +159,25 @@ fn stream_error(action: &'static str, error: &Bollard, others: impl FnOnce(Strin
     }
 }
 
+/// Ignores errors that say the container is already in the wanted state or has ended.
+pub(super) fn ignore_already_done(done: Result<(), Bollard>, action: &'static str) -> Result<(), Error> {
+    // Not every engine version has a separate status for this.
+    let so = |e: &Bollard| {
+        ["is not paused", "is already paused", "is not running"].iter().any(|so| words(e).contains(so))
+    };
+    match done {
+        Err(e) if !matches!(status(&e), Some(404 | 409)) && !so(&e) => Err(request_error(action, &e)),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn ignore_missing(done: Result<(), Bollard>, action: &'static str) -> Result<(), Error> {
+    match done {
+        Err(e) if status(&e) != Some(404) => Err(request_error(action, &e)),
+        _ => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

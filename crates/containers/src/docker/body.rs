@@ -10,12 +10,12 @@ use bollard::models::{
     ContainerCreateBody, EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, NetworkingConfig,
     ResourcesUlimits,
 };
-use domain::{AttemptId, Fence, NodeId, RepoId, Resources};
+use domain::{NodeId, RepoId, Resources};
 
 use super::super::beside::Volume;
 use super::super::options::{ContainerOptions, Health};
 use super::super::{BesideSpec, ContainerSpec, Error, Extras, Mount, Part};
-use super::{ATTEMPT, FENCE, NODE, PART, SLOT};
+use super::labels::container_labels;
 
 const CAPABILITIES: [&str; 5] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID"];
 const INIT: &str = "/troupe-init";
@@ -47,7 +47,7 @@ pub(super) fn of_job(
         cmd: Some(vec!["run".into()]),
         working_dir: Some("/workspace".into()),
         env: Some(variables(spec.env.iter(), &spec.extras.options)),
-        labels: Some(labels(spec.node, (spec.attempt, spec.fence, spec.slot), &Part::Job)),
+        labels: Some(container_labels(spec.node, spec.attempt, spec.fence, spec.slot, &Part::Job)),
         host_config: Some(host(binds, spec.resources, spec.pids, &network)),
         ..Default::default()
     };
@@ -72,7 +72,7 @@ pub(super) fn beside(
         entrypoint: Some(vec![INIT.into()]),
         cmd: Some(guarded),
         env: Some(variables(spec.env.iter().map(|(name, value)| (name, value)), &spec.extras.options)),
-        labels: Some(labels(node, (spec.attempt, spec.fence, spec.slot), &spec.part)),
+        labels: Some(container_labels(node, spec.attempt, spec.fence, spec.slot, &spec.part)),
         // The guard forwards this signal.
         stop_signal: Some("SIGTERM".into()),
         host_config: Some(host(binds, spec.resources, spec.pids, &network)),
@@ -96,21 +96,6 @@ fn variables<'a>(
 ) -> Vec<String> {
     let of_options = options.env.iter().map(|(name, value)| (name, value));
     of_options.chain(env).map(|(name, value)| format!("{name}={value}")).collect()
-}
-
-pub(super) fn labels(
-    node: NodeId,
-    (attempt, fence, slot): (AttemptId, Fence, u16),
-    part: &Part,
-) -> HashMap<String, String> {
-    let labels = [
-        (NODE, node.to_string()),
-        (ATTEMPT, attempt.to_string()),
-        (FENCE, fence.to_string()),
-        (SLOT, slot.to_string()),
-        (PART, part.to_string()),
-    ];
-    labels.map(|(k, v)| (k.to_owned(), v)).into()
 }
 
 fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> HostConfig {

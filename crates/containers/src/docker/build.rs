@@ -3,10 +3,9 @@
 //! A build gets no more than a job: its steps have the job's limits and run in a network behind the firewall
 //! guard that no job and no other build is in. It can use the images that a job without credentials can use.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bollard::Docker;
 use bollard::models::BuildInfo;
@@ -20,16 +19,15 @@ use tokio_util::io::ReaderStream;
 use super::super::Error;
 use super::blame::{self, request_error};
 use super::dockerfile::{self, Dockerfile};
+use super::engine::Engine;
+use super::labels::NODE;
 use super::networks::network_of_build;
 use super::parcel::{self, Parcel};
-use super::{Engine, NODE, ledger};
 use crate::eviction::Kind;
 
 /// The name of all built images; the tag tells them apart. No registry can have this host name, so no job can
 /// pull another image under the name of one.
 const REPOSITORY: &str = "troupe.invalid/action";
-/// How the names of built images begin.
-pub(super) const HOST: &str = "troupe.invalid/";
 /// The time in microseconds in which a build may use its quota of CPU time. It is the kernel's default.
 const CPU_PERIOD: u64 = 100_000;
 /// Maximum characters shown of an instruction in a base image.
@@ -37,41 +35,6 @@ const SHOWN: usize = 200;
 
 /// Receives the engine's output.
 type Lines<'a> = &'a (dyn Fn(Vec<u8>) + Send + Sync);
-
-#[derive(Debug, Default)]
-pub(super) struct Builds {
-    /// The numbers of the builds that run now, and when they started, in the ledger's time.
-    running: Mutex<BTreeMap<u16, u64>>,
-}
-
-/// The number of a running build, which no other build has until this is dropped.
-struct Number<'a> {
-    of: &'a Builds,
-    number: u16,
-}
-
-impl Drop for Number<'_> {
-    fn drop(&mut self) {
-        lock(&self.of.running).remove(&self.number);
-    }
-}
-
-impl Builds {
-    pub(super) fn oldest_start(&self) -> Option<u64> {
-        lock(&self.running).values().min().copied()
-    }
-
-    fn begin(&self) -> Number<'_> {
-        let mut running = lock(&self.running);
-        let number = (0..u16::MAX).find(|number| !running.contains_key(number)).unwrap_or(u16::MAX);
-        running.insert(number, ledger::now());
-        Number { of: self, number }
-    }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Packs a directory and reads its Dockerfile.
 async fn prepare(from: &Path, dockerfile: &str) -> Result<(Parcel, Dockerfile), Error> {
@@ -119,7 +82,7 @@ impl Engine {
             networkmode: Some(network),
             ..Default::default()
         };
-        self.build_once(options, (&text, &bases), &parcel.files, resources, lines).await?;
+        self.build_once(options, &text, &bases, &parcel.files, resources, lines).await?;
         let missing = || Error::Unreachable("the build ended, but the image is missing".to_owned());
         let id = self.images.here(&name).await?.ok_or_else(missing)?;
         self.ledger.add(Kind::Image, &id, [name.clone()]);
@@ -159,7 +122,8 @@ impl Engine {
     async fn build_once(
         &self,
         options: query::BuildImageOptions,
-        (text, bases): (&str, &BTreeSet<String>),
+        text: &str,
+        bases: &BTreeSet<String>,
         files: &File,
         resources: Resources,
         lines: Lines<'_>,
@@ -168,7 +132,7 @@ impl Engine {
         let failed =
             |e: std::io::Error| Error::Machine { action: "read the files for a build", why: e.to_string() };
         let files = tokio::fs::File::from_std(parcel::reopen(files).map_err(failed)?);
-        let last = Bytes::from(parcel::last(&options.dockerfile, text).map_err(failed)?);
+        let last = Bytes::from(parcel::trailer(&options.dockerfile, text).map_err(failed)?);
         let body = ReaderStream::new(files).chain(futures::stream::iter([Ok(last)]));
         let docker =
             limited(&self.images.patient, resources, options.networkmode.as_deref().unwrap_or_default());

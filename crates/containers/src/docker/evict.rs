@@ -11,8 +11,11 @@ use bollard::query_parameters as query;
 use super::super::Error;
 use super::answers::mended;
 use super::blame::{is_in_use, request_error, status};
+use super::engine::Engine;
 use super::images::{names_of, real_names};
-use super::{Engine, NODE, build, ledger, volume_sizes};
+use super::labels::NODE;
+use super::registries::BUILT_IMAGE_PREFIX;
+use super::{ledger, volume_sizes};
 use crate::eviction::{self, DiskSpace, Eviction, Item, Kind, Usage};
 
 /// What one check leaves for the next.
@@ -90,7 +93,8 @@ impl Engine {
         let images = self.docker.list_images(None::<query::ListImagesOptions>).await;
         for image in images.map_err(|e| request_error("list images", &e))? {
             let names = real_names([image.repo_tags, image.repo_digests].concat());
-            let built: Vec<_> = names.iter().filter(|name| name.starts_with(build::HOST)).cloned().collect();
+            let built: Vec<_> =
+                names.iter().filter(|name| name.starts_with(BUILT_IMAGE_PREFIX)).cloned().collect();
             if !built.is_empty() && image.labels.get(NODE) == Some(&self.node.to_string()) {
                 self.ledger.add(Kind::Image, &image.id, built);
             }

@@ -18,7 +18,8 @@ use sha2::{Digest, Sha256};
 
 use super::super::reachable::Reachable;
 use super::blame::{excerpt, start_error};
-use super::{Engine, Error};
+use super::engine::Engine;
+use crate::Error;
 use egress::{METADATA_V4, METADATA_V6};
 
 /// Prefix of the names of job bridges. The kernel allows 15 characters.
@@ -150,7 +151,12 @@ impl Engine {
         if let Some(last) = last.as_ref().filter(|last| Instant::now() < last.next) {
             return last.result();
         }
-        let late = || Error::Unreachable(format!("timed out setting the firewall rules after {PATIENCE:?}"));
+        let late = || {
+            Error::Unreachable(format!(
+                "timed out setting the firewall rules after {}",
+                common::duration::format(PATIENCE.as_millis() as u64)
+            ))
+        };
         let set = tokio::time::timeout(PATIENCE, self.set_rules(allowed)).await;
         let (pause, refusal) = match set.map_err(|_| late()).flatten() {
             Ok(()) => (AGAIN, None),

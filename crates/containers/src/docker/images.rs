@@ -14,13 +14,13 @@ use futures::StreamExt;
 use sha2::{Digest, Sha256};
 
 use super::super::Error;
-use super::DockerOptions;
 use super::answers::mended;
 use super::blame;
-use super::build;
+use super::options::DockerOptions;
+
 use super::ledger::Ledger;
 use super::private::Private;
-use super::registries::{Registries, split, with_readable_logins};
+use super::registries::{BUILT_IMAGE_PREFIX, Registries, split, with_readable_logins};
 use crate::eviction::Kind;
 
 /// The least time between two pulls of an image that the node's configuration names. Most jobs would wait for them.
@@ -231,7 +231,7 @@ impl Images {
             return self.here(image).await;
         }
         let refused = |why: &str| Error::Refused { action: "use an image", why: format!("{image}: {why}") };
-        if image.starts_with(build::HOST) {
+        if image.starts_with(BUILT_IMAGE_PREFIX) {
             return Err(refused("a node has built it for an action; only steps with the action can use it"));
         }
         let Some(found) = self.find(image).await? else { return Ok(None) };
@@ -275,7 +275,7 @@ impl Images {
         let mut names = Vec::new();
         for image in all.map_err(|e| blame::request_error("list images", &e))? {
             let own = real_names([image.repo_tags, image.repo_digests].concat());
-            let own = own.into_iter().filter(|name| !name.starts_with(build::HOST));
+            let own = own.into_iter().filter(|name| !name.starts_with(BUILT_IMAGE_PREFIX));
             names.extend(own.map(|name| (name.contains('@'), Reverse(image.created), name)));
         }
         names.sort_unstable();
@@ -400,7 +400,12 @@ impl Images {
         for pause in self.pauses {
             match self.pull_once(image, credentials.clone(), self.stall).await {
                 Err(Error::ImageMissing { why, .. }) if blame::is_temporary(&why) => {
-                    tracing::warn!(image, why, "pull failed; retrying in {pause:?}");
+                    tracing::warn!(
+                        image,
+                        why,
+                        "pull failed; retrying in {}",
+                        common::duration::format(pause.as_millis() as u64)
+                    );
                     tokio::time::sleep(pause).await;
                 }
                 done => return done,
@@ -428,7 +433,10 @@ impl Images {
                 Ok(Some(Ok(_))) => {}
                 Ok(Some(Err(error))) => return Err(blame::pull_error(image, &error)),
                 Err(_) => {
-                    let why = format!("pull stalled: no data for {stall:?}");
+                    let why = format!(
+                        "pull stalled: no data for {}",
+                        common::duration::format(stall.as_millis() as u64)
+                    );
                     return Err(Error::ImageMissing { image: image.to_owned(), why });
                 }
             }

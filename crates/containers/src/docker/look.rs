@@ -8,7 +8,8 @@ use bollard::query_parameters as query;
 use super::super::Error;
 use super::answers::mended;
 use super::blame::{request_error, start_error, status, words};
-use super::{ATTEMPT, Engine, NODE};
+use super::engine::Engine;
+use super::labels::{ATTEMPT, NODE};
 
 impl Engine {
     /// There is one look at a time, so that all can use one name: what a crash or a cancelled look leaves, the

@@ -7,8 +7,10 @@ use bollard::query_parameters as query;
 use domain::NodeId;
 
 use super::super::Error;
-use super::blame::{is_in_use, request_error, start_error, status};
-use super::{Engine, NODE, guard, ignore_missing};
+use super::blame::{ignore_missing, is_in_use, request_error, start_error, status};
+use super::engine::Engine;
+use super::guard;
+use super::labels::NODE;
 
 /// On a network behind the firewall guard: the name of its bridge.
 const BRIDGE: &str = "troupe.bridge";

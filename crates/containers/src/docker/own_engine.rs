@@ -8,8 +8,8 @@ use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum};
 use futures::{StreamExt, TryStreamExt};
 
 use super::super::{BesideSpec, ContainerId, Error};
-use super::Engine;
 use super::blame::{excerpt, request_error};
+use super::engine::Engine;
 
 /// An engine says this when it answers requests.
 const READY: &str = "API listen on";
@@ -90,9 +90,7 @@ impl Engine {
         let why = excerpt(&String::from_utf8_lossy(&said));
         Err(Error::Machine { action: "start a Docker engine for a job", why })
     }
-}
 
-impl Engine {
     /// Gives this process's user what containers of the engine have written, so that it can be removed.
     pub(super) async fn give_back(&self, id: &ContainerId, directories: &[&str]) -> Result<(), Error> {
         let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());

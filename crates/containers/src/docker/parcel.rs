@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FileType, OFlags, readlinkat};
 use safe_fs::Error;
 use sha2::{Digest, Sha256};
+use tar::{Builder, EntryType, Header};
 
 /// Maximum size of an archive in bytes.
 const MAX_BYTES: u64 = 512 << 20;
@@ -27,8 +28,6 @@ const MAX_DOCKERFILE: usize = 1 << 20;
 const TIME: u64 = 946_684_800;
 /// The unit of a tar archive.
 const BLOCK: usize = 512;
-/// Maximum length of a name in a tar header. Longer names precede it as an entry of their own.
-const SHORT: usize = 100;
 
 enum Found {
     Directory,
@@ -37,14 +36,7 @@ enum Found {
     Link(Vec<u8>),
 }
 
-/// What a tar header says besides names.
-struct Kind {
-    letter: u8,
-    mode: u32,
-    size: u64,
-}
-
-/// An archive without its end, which [`last`] makes.
+/// An archive without its end, which [`trailer`] returns.
 pub(super) struct Parcel {
     /// Has no name. Read it with [`reopen`].
     pub(super) files: File,
@@ -58,25 +50,26 @@ pub(super) fn pack(directory: &Path, dockerfile: &Path) -> Result<Parcel, Error>
     let failed = io_error(directory);
     let root = safe_fs::open_root(directory).map_err(&failed)?;
     let to = BufWriter::new(tempfile::tempfile().map_err(&failed)?);
-    let (mut tar, mut text) = (Tar { to, digest: Sha256::new(), bytes: 0 }, None);
-    for (path, found) in list(root.as_fd())? {
-        match found {
+    let (mut tar, mut text) = (Builder::new(HashingWriter { to, digest: Sha256::new(), bytes: 0 }), None);
+    for (path, kind) in list(root.as_fd())? {
+        match kind {
             Found::File if path == dockerfile => text = Some(read_dockerfile(root.as_fd(), &path)?),
-            found => add(&mut tar, root.as_fd(), &path, found)?,
+            kind => append(&mut tar, root.as_fd(), &path, kind)?,
         }
     }
-    let files = tar.to.into_inner().map_err(|error| failed(error.into_error()))?;
-    Ok(Parcel { files, digest: tar.digest.finalize().into(), dockerfile: text })
+    let length = tar.get_ref().bytes;
+    let writer = tar.into_inner().map_err(&failed)?;
+    let files = writer.to.into_inner().map_err(|error| failed(error.into_error()))?;
+    // The library always writes the end-of-archive marker. Cut it off, because the Dockerfile follows.
+    files.set_len(length).map_err(&failed)?;
+    Ok(Parcel { files, digest: writer.digest.finalize().into(), dockerfile: text })
 }
 
-/// The last file of an archive and the archive's end.
-pub(super) fn last(name: &str, text: &str) -> io::Result<Vec<u8>> {
-    let mut tar = Tar { to: Vec::new(), digest: Sha256::new(), bytes: 0 };
-    let size = text.len() as u64;
-    tar.entry(name.as_bytes(), b"", &Kind { letter: b'0', mode: 0o644, size })?;
-    tar.data(text.as_bytes(), size)?;
-    tar.write_all(&[0; 2 * BLOCK])?;
-    Ok(tar.to)
+/// The rest of the archive: the Dockerfile and the end-of-archive marker.
+pub(super) fn trailer(name: &str, text: &str) -> io::Result<Vec<u8>> {
+    let mut tar = Builder::new(Vec::new());
+    tar.append_data(&mut header(EntryType::Regular, 0o644, text.len() as u64), name, text.as_bytes())?;
+    tar.into_inner()
 }
 
 /// Opens a file again, at its start and with a position of its own. It needs no name for that.
@@ -130,37 +123,56 @@ fn read_dockerfile(root: BorrowedFd<'_>, path: &Path) -> Result<String, Error> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-fn add(tar: &mut Tar<BufWriter<File>>, root: BorrowedFd<'_>, path: &Path, found: Found) -> Result<(), Error> {
-    let (name, failed) = (path.as_os_str().as_bytes(), io_error(path));
-    match found {
-        Found::Directory => {
-            tar.entry(name, b"", &Kind { letter: b'5', mode: 0o755, size: 0 }).map_err(failed)
-        }
+fn append(
+    tar: &mut Builder<HashingWriter>,
+    root: BorrowedFd<'_>,
+    path: &Path,
+    kind: Found,
+) -> Result<(), Error> {
+    let appended = match kind {
+        Found::Directory => tar.append_data(&mut header(EntryType::Directory, 0o755, 0), path, io::empty()),
         Found::Link(target) => {
-            tar.entry(name, &target, &Kind { letter: b'2', mode: 0o777, size: 0 }).map_err(failed)
+            let mut header = header(EntryType::Symlink, 0o777, 0);
+            // `append_link` would normalise a short target such as `a/./b`, so it gets only the long ones.
+            match header.set_link_name_literal(&target) {
+                Ok(()) => tar.append_data(&mut header, path, io::empty()),
+                Err(_) => tar.append_link(&mut header, path, std::ffi::OsStr::from_bytes(&target)),
+            }
         }
         Found::File => {
             let file = open(root, path)?;
-            let about = file.metadata().map_err(&failed)?;
-            let size = about.len();
-            if size > MAX_BYTES.saturating_sub(tar.bytes) {
+            let metadata = file.metadata().map_err(io_error(path))?;
+            let size = metadata.len();
+            if size > MAX_BYTES.saturating_sub(tar.get_ref().bytes) {
                 let limit = MAX_BYTES as usize;
                 return Err(Error::TooMuch { what: "the total size of the files in bytes", limit });
             }
-            tar.entry(name, b"", &Kind { letter: b'0', mode: about.mode() & 0o777, size })
-                .map_err(&failed)?;
-            tar.data(file, size).map_err(failed)
+            // The content must have the size in the header, even if the file changes while it is read.
+            let content = file.take(size).chain(io::repeat(0)).take(size);
+            tar.append_data(&mut header(EntryType::Regular, metadata.mode() & 0o777, size), path, content)
         }
-    }
+    };
+    appended.map_err(io_error(path))
 }
 
-struct Tar<W> {
-    to: W,
+fn header(kind: EntryType, mode: u32, size: u64) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_mode(mode);
+    header.set_size(size);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(TIME);
+    header
+}
+
+struct HashingWriter {
+    to: BufWriter<File>,
     digest: Sha256,
     bytes: u64,
 }
 
-impl<W: Write> Write for Tar<W> {
+impl Write for HashingWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.to.write(bytes)?;
         self.digest.update(&bytes[..written]);
@@ -171,47 +183,6 @@ impl<W: Write> Write for Tar<W> {
     fn flush(&mut self) -> io::Result<()> {
         self.to.flush()
     }
-}
-
-impl<W: Write> Tar<W> {
-    /// Writes the header of an entry, preceded by those of its long names.
-    fn entry(&mut self, name: &[u8], target: &[u8], kind: &Kind) -> io::Result<()> {
-        for (letter, long) in [(b'L', name), (b'K', target)] {
-            if long.len() > SHORT {
-                let size = long.len() as u64 + 1;
-                self.write_all(&header(b"././@LongLink", b"", &Kind { letter, mode: 0, size }))?;
-                self.data(long, size)?;
-            }
-        }
-        self.write_all(&header(name, target, kind))
-    }
-
-    /// Writes the content of an entry. Zeros replace what is missing, and fill the last block.
-    fn data(&mut self, from: impl Read, size: u64) -> io::Result<()> {
-        let whole = size.next_multiple_of(BLOCK as u64);
-        io::copy(&mut from.take(size).chain(io::repeat(0)).take(whole), self)?;
-        Ok(())
-    }
-}
-
-/// A header in GNU's format. Numbers are octal text. Everything belongs to root.
-fn header(name: &[u8], target: &[u8], kind: &Kind) -> [u8; BLOCK] {
-    let mut header = [0; BLOCK];
-    let mut put = |at: usize, text: &[u8]| header[at..at + text.len()].copy_from_slice(text);
-    put(0, &name[..name.len().min(SHORT)]);
-    put(100, format!("{:07o}", kind.mode).as_bytes());
-    put(108, b"0000000");
-    put(116, b"0000000");
-    put(124, format!("{:011o}", kind.size).as_bytes());
-    put(136, format!("{TIME:011o}").as_bytes());
-    // The checksum counts itself as spaces.
-    put(148, b"        ");
-    put(156, &[kind.letter]);
-    put(157, &target[..target.len().min(SHORT)]);
-    put(257, b"ustar  ");
-    let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
-    header[148..155].copy_from_slice(format!("{sum:06o}\0").as_bytes());
-    header
 }
 
 #[cfg(test)]
@@ -232,6 +203,8 @@ mod tests {
         fs::set_permissions(dir.join("run.sh"), fs::Permissions::from_mode(0o755))?;
         symlink("run.sh", dir.join("short"))?;
         symlink("t".repeat(150), dir.join("long"))?;
+        symlink("/a/./b//c", dir.join("unnormalised"))?;
+        symlink("u".repeat(150), deep.join("long"))?;
         Ok(())
     }
 
@@ -243,7 +216,7 @@ mod tests {
         let parcel = pack(from.path(), Path::new("Dockerfile"))?;
         let text = parcel.dockerfile.ok_or("no Dockerfile")?;
         let mut whole = tempfile::tempfile()?;
-        io::copy(&mut reopen(&parcel.files)?.chain(&*last("Dockerfile", &text)?), &mut whole)?;
+        io::copy(&mut reopen(&parcel.files)?.chain(&*trailer("Dockerfile", &text)?), &mut whole)?;
         let unpacked = Command::new("tar").arg("-xC").arg(to.path()).stdin(reopen(&whole)?).output()?;
         assert!(unpacked.status.success() && unpacked.stderr.is_empty(), "{unpacked:?}");
         let compared =

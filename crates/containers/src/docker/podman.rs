@@ -6,8 +6,8 @@ use std::time::Duration;
 use bollard::models::{ContainerCreateBody, HealthConfig};
 use chrono::{DateTime, Utc};
 
-use super::Engine;
 use super::blame::{excerpt, request_error, status};
+use super::engine::Engine;
 use crate::beside::Standing;
 use crate::{ContainerId, Error};
 

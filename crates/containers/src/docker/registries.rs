@@ -10,6 +10,8 @@ use crate::Error;
 
 /// The registry of images whose names have no host.
 const HUB: &str = "docker.io";
+/// The start of the names of images that a node built for actions.
+pub(super) const BUILT_IMAGE_PREFIX: &str = "troupe.invalid/";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Registry {

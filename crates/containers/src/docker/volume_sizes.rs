@@ -6,7 +6,8 @@ use std::time::Instant;
 use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
 
-use super::{Engine, ledger};
+use super::engine::Engine;
+use super::ledger;
 use crate::eviction::{Item, Kind};
 
 /// The pause after a measurement is this many times as long as the measurement.

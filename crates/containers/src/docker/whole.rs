@@ -4,9 +4,10 @@ use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
 
 use super::super::Error;
+use super::DockerExecutor;
 use super::answers::mended;
 use super::blame::{is_in_use, request_error, status};
-use super::{DockerExecutor, Engine};
+use super::engine::Engine;
 
 impl DockerExecutor {
     /// Removes all containers, networks, volumes and built images of this node and returns what it found. Call it until the

@@ -66,7 +66,8 @@ pub(super) fn remove_old(mirror: &Path, older: Duration) -> io::Result<()> {
 /// [`Error::LargeFiles`], or git's failure.
 pub(super) async fn fill(
     tree: &Path,
-    (mirror, commit): (&Path, &str),
+    mirror: &Path,
+    commit: &str,
     from: &LargeFiles,
     timeout: Duration,
 ) -> Result<String, Error> {
@@ -94,7 +95,7 @@ pub(super) async fn fill(
             Error::LargeFiles { why } => refused(why + &unlisted_hint(&owner, &from.url, scope)),
             other => other,
         })?;
-        said = format!("large files: {files}, {bytes} bytes; fetched now: {fetched}");
+        said = format!("large files: {files}, {}; fetched now: {fetched}", common::size::format(bytes));
         // The index still has the sizes of the pointers. Without this update, git would report every large
         // file as changed.
         for some in infos.chunks(ARGUMENTS) {

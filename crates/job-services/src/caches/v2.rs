@@ -44,15 +44,14 @@ pub(crate) async fn call(
 }
 
 async fn find(job: &Job, Entry { key, version, restore_keys, .. }: Entry) -> Result<Value, Error> {
-    let found = best(job, (&key, &restore_keys.unwrap_or_default().join("\n")), &version).await?;
+    let found = best(job, &key, &restore_keys.unwrap_or_default().join("\n"), &version).await?;
     let (url, matched) = found.as_ref().map(|entry| (url_of(job, entry), &*entry.key)).unwrap_or_default();
     Ok(json!({ "ok": found.is_some(), "signed_download_url": url, "matched_key": matched }))
 }
 
-fn upload_of(uploads: &Uploads, wanted: (&str, [u8; 32])) -> Option<Arc<Upload>> {
-    uploads.find(
-        |purpose| matches!(purpose, Purpose::Cache { key, version } if (key.as_str(), *version) == wanted),
-    )
+fn upload_of(uploads: &Uploads, name: &str, hash: [u8; 32]) -> Option<Arc<Upload>> {
+    uploads
+        .find(|purpose| matches!(purpose, Purpose::Cache { key, version } if key == name && *version == hash))
 }
 
 async fn create(job: &Job, uploads: &Uploads, Entry { key, version, .. }: Entry) -> Result<Value, Error> {
@@ -67,7 +66,7 @@ async fn create(job: &Job, uploads: &Uploads, Entry { key, version, .. }: Entry)
     }
     job.check_room(0).await?;
     // A repeated call gets the same answer.
-    let id = match upload_of(uploads, (&key, version)) {
+    let id = match upload_of(uploads, &key, version) {
         Some(upload) => upload.id,
         None => uploads.begin(Purpose::Cache { key, version }).await?,
     };
@@ -81,7 +80,7 @@ async fn finalize(
     Entry { key, version, size_bytes, .. }: Entry,
 ) -> Result<Value, Error> {
     let version = version_of(&version);
-    if let Some(upload) = upload_of(uploads, (&key, version)) {
+    if let Some(upload) = upload_of(uploads, &key, version) {
         let (of_upload, blobs) = (Arc::clone(&upload), job.blobs());
         let put = move || {
             let mut content = blocks::verified(&of_upload, size_bytes.map(|size| size.0), None)?;

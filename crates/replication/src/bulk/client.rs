@@ -36,7 +36,7 @@ pub enum FetchError {
     /// The library's error, or the node's own words.
     #[error("{0}")]
     Broken(String),
-    #[error("timed out waiting {} ms for its answer", .0.as_millis())]
+    #[error("timed out waiting {} for its answer", common::duration::format(.0.as_millis() as u64))]
     TimedOut(Duration),
 }
 

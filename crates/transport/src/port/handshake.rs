@@ -41,7 +41,7 @@ impl Shared {
         };
         let Some(stream) = self.within(deadline, remote, hello.into_stream(config)).await else { return };
         if let Some((protocol, theirs)) = wanted.filter(|_| is_refused(&stream)) {
-            return self.no_common_version(stream, remote, deadline, (&protocol, theirs, ours)).await;
+            return self.no_common_version(stream, remote, deadline, &protocol, theirs, ours).await;
         }
         self.hand_over(stream, remote);
     }
@@ -83,7 +83,9 @@ impl Shared {
         stream: TlsStream<TcpStream>,
         remote: SocketAddr,
         deadline: Instant,
-        (protocol, theirs, ours): (&str, Versions, Versions),
+        protocol: &str,
+        theirs: Versions,
+        ours: Versions,
     ) {
         let why =
             format!("no common version of {protocol}: the other side speaks {theirs}, this node {ours}");
