@@ -22,7 +22,7 @@ use crate::space::Space;
 use crate::state_machine::View;
 use crate::status::Leadership;
 use crate::transport::Transport;
-use crate::wire::{Request, Response, Standing};
+use crate::wire::{Request, Response, RaftStatus};
 
 /// Pause between two requests to a node for its leader.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -164,7 +164,7 @@ async fn follow(
     }
 }
 
-fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&Standing>) {
+fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&RaftStatus>) {
     let Some((standing, leader)) = answer.and_then(|standing| Some((standing, standing.leader.clone()?)))
     else {
         return;
@@ -178,7 +178,7 @@ fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&Standing>) {
     });
 }
 
-fn note(standing: &mut NodeStanding, answer: Option<&Standing>) -> bool {
+fn note(standing: &mut NodeStanding, answer: Option<&RaftStatus>) -> bool {
     let leader =
         answer.and_then(|now| now.leader.as_ref().map(|(_, leader)| (now.term, leader.name.clone())));
     let applied = answer.map_or(standing.applied, |now| now.applied);

@@ -26,7 +26,7 @@ use crate::space::Space;
 use crate::state_machine::{RaftHandle, View};
 use crate::transport::{Channel, Listener};
 use crate::types::TypeConfig;
-use crate::wire::{self, Frame, Hello, Probe, Request, Response, Standing, Welcome};
+use crate::wire::{self, Frame, Hello, Probe, Request, Response, RaftStatus, Welcome};
 
 /// Timeout for the greeting of the other side, and for each chunk of a snapshot.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -209,12 +209,12 @@ impl Server {
         }
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> RaftStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let leader = metrics.current_leader;
-        Standing {
+        RaftStatus {
             term: metrics.current_term,
             leader: leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))),
             applied: metrics.last_applied.map_or(0, |id| id.index),

@@ -81,7 +81,7 @@ impl Store {
         let read = |disk: SharedDisk, dir: &Path| Joined::read(&*disk, dir);
         let joined = open_at(&disk, "the mark of joining", options.data_dir.clone(), read).await?;
         let read =
-            |disk: SharedDisk, dir: &Path| Ok((birth::seen(&*disk, dir)?, birth::had_log(&*disk, dir)?));
+            |disk: SharedDisk, dir: &Path| Ok((birth::load_founders(&*disk, dir)?, birth::had_log(&*disk, dir)?));
         let (seen_before, had_log) = open_at(&disk, "the marks", options.data_dir.clone(), read).await?;
         let snapshots = machine.snapshots();
         let view = machine.view();

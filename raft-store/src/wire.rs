@@ -89,7 +89,7 @@ pub(crate) enum Response {
     /// The request failed. Holds the reason.
     Failed(String),
     Members(Told),
-    Standing(Standing),
+    Standing(RaftStatus),
     /// The number of bytes of the announced snapshot that the receiver already has. The sender continues from
     /// there.
     SnapshotFrom(u64),
@@ -137,7 +137,7 @@ pub(crate) struct Probe {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct RaftStatus {
     pub term: u64,
     pub leader: Option<(u64, NodeAddress)>,
     pub applied: LogIndex,

@@ -227,7 +227,8 @@ impl Supplier {
                     &repository,
                     &source.commit,
                     &staging,
-                    (actions, &directory),
+                    actions,
+                    &directory,
                 );
                 added.await.map_err(|error| unfetched(source, error))?;
             }

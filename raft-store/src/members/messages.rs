@@ -29,7 +29,7 @@ pub(crate) enum Told {
     Done,
     /// The new leader.
     Leader(NodeId),
-    Standing(Standing),
+    Standing(MembershipStatus),
     Failed(MembersError),
     /// The node's certificate and those of the CA, in PEM.
     Signed {
@@ -40,7 +40,7 @@ pub(crate) enum Told {
 
 /// The status of a node, as reported by the member it asked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Standing {
+pub(crate) enum MembershipStatus {
     Member,
     /// Not known to this member, perhaps not yet.
     Unknown,

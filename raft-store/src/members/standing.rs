@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use domain::NodeId;
 
-use super::messages::Standing;
+use super::messages::MembershipStatus;
 use super::{Ask, Members, Told};
 use crate::types::NodeAddress;
 use crate::wire::{self, Request, Response};
@@ -116,7 +116,7 @@ impl Members {
             wire::receive::<Response>(&mut link.stream).await
         };
         match tokio::time::timeout(limit, ask).await {
-            Ok(Ok(Response::Members(Told::Standing(Standing::Removed(name))))) => Some(name),
+            Ok(Ok(Response::Members(Told::Standing(MembershipStatus::Removed(name))))) => Some(name),
             Ok(Ok(_)) | Err(_) => None,
             Ok(Err(error)) => {
                 tracing::debug!(node = node.name, %error, "failed to ask a member for this node's status");
@@ -126,21 +126,21 @@ impl Members {
     }
 
     /// The status of the asking node, whose certificate was checked. Also records the node's address.
-    pub(super) fn standing_of(&self, from: u64, cluster_addr: &str) -> Standing {
+    pub(super) fn standing_of(&self, from: u64, cluster_addr: &str) -> MembershipStatus {
         let state = self.view.current().state.clone();
         let metrics = self.metrics();
         let known = metrics.membership_config.membership().get_node(&from).is_some();
         let votes = metrics.membership_config.voter_ids().any(|id| id == from);
         match state.removed.get(&NodeId(from)) {
-            Some(removed) if !votes => Standing::Removed(removed.name.to_string()),
+            Some(removed) if !votes => MembershipStatus::Removed(removed.name.to_string()),
             _ if known => {
                 let fits = (1..=domain::limits::MAX_ADDRESS_BYTES).contains(&cluster_addr.len());
                 if fits {
                     self.caller.book.announce(from, cluster_addr);
                 }
-                Standing::Member
+                MembershipStatus::Member
             }
-            _ => Standing::Unknown,
+            _ => MembershipStatus::Unknown,
         }
     }
 }

@@ -7,9 +7,9 @@ use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
 use domain::{AttemptId, Fence, NodeId, RepoId};
 
 use super::labels::{container_labels, parse_container};
-use super::lifecycle;
+use super::{body, lifecycle};
 use super::networks::network_of;
-use crate::{FoundState, Part};
+use crate::{ContainerId, Found, FoundState, Part};
 
 fn attempt() -> AttemptId {
     AttemptId { job: fixtures::golden::JOB.parse().expect("a job"), number: 1 }
