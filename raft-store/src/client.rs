@@ -11,23 +11,23 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::asked::Bearer;
+use crate::authorization::Bearer;
 use crate::clock::SystemClock;
-use crate::connection::{Caller, Connection};
+use crate::connection::{Connection, Connector};
 use crate::disk::LocalDisk;
-use crate::members::{Book, Joined};
+use crate::disk_space::Space;
+use crate::members::{AddressBook, JoinedCluster};
 use crate::outcome::{Committed, ProposeError};
 use crate::proposer::{Proposals, Proposer};
-use crate::space::Space;
 use crate::state_machine::View;
 use crate::status::Leadership;
 use crate::transport::Transport;
-use crate::wire::{Request, Response, RaftStatus};
+use crate::wire::{RaftStatus, Request, Response};
 
 /// Pause between two requests to a node for its leader.
-const INTERVAL: Duration = Duration::from_millis(50);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout of such a request.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct ClientOptions {
@@ -68,14 +68,14 @@ impl Client {
     pub fn open(options: ClientOptions) -> Self {
         // Use a random id: a member's id with another certificate would be refused.
         let from = rand::random();
-        let caller = Caller {
+        let caller = Connector {
             transport: options.transport,
             disk: Arc::new(LocalDisk),
             from,
             view: View::empty(),
-            book: Book::default(),
-            joined: Joined::default(),
-            connect_timeout: PATIENCE,
+            addresses: AddressBook::default(),
+            joined: JoinedCluster::default(),
+            connect_timeout: REQUEST_TIMEOUT,
             guest: true,
         };
         let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
@@ -84,7 +84,7 @@ impl Client {
         let (all, standings) = watch::channel(options.nodes.iter().map(silent).collect());
         let (leaders, all) = (Arc::new(leaders), Arc::new(all));
         for (number, addr) in options.nodes.into_iter().enumerate() {
-            let ask = follow(caller.clone(), addr, number, Arc::clone(&leaders), Arc::clone(&all));
+            let ask = poll_leader(caller.clone(), addr, number, Arc::clone(&leaders), Arc::clone(&all));
             let shutdown = shutdown.clone();
             tasks.spawn(async move {
                 tokio::select! {
@@ -137,8 +137,8 @@ impl Client {
 }
 
 /// Asks one node for the leader again and again.
-async fn follow(
-    caller: Caller,
+async fn poll_leader(
+    caller: Connector,
     addr: String,
     number: usize,
     leaders: Arc<watch::Sender<Leadership>>,
@@ -146,8 +146,8 @@ async fn follow(
 ) {
     let mut connection = Connection::to_any(caller, addr);
     loop {
-        let next = Instant::now() + INTERVAL;
-        let answer = match connection.call(&Request::Standing, PATIENCE).await {
+        let next = Instant::now() + LEADER_POLL_INTERVAL;
+        let answer = match connection.call(&Request::Standing, REQUEST_TIMEOUT).await {
             Ok(Response::Standing(standing)) => Some(standing),
             Ok(other) => {
                 tracing::debug!(?other, "unexpected response to a request for the leader");
@@ -159,7 +159,7 @@ async fn follow(
             }
         };
         publish(&leaders, answer.as_ref());
-        standings.send_if_modified(|all| note(&mut all[number], answer.as_ref()));
+        standings.send_if_modified(|all| update_status(&mut all[number], answer.as_ref()));
         tokio::time::sleep_until(next).await;
     }
 }
@@ -178,7 +178,7 @@ fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&RaftStatus>) {
     });
 }
 
-fn note(standing: &mut NodeStanding, answer: Option<&RaftStatus>) -> bool {
+fn update_status(standing: &mut NodeStanding, answer: Option<&RaftStatus>) -> bool {
     let leader =
         answer.and_then(|now| now.leader.as_ref().map(|(_, leader)| (now.term, leader.name.clone())));
     let applied = answer.map_or(standing.applied, |now| now.applied);

@@ -2,9 +2,8 @@
 //!
 //! The `domain` crate defines what a command means.
 
-mod asked;
+mod authorization;
 pub mod backup;
-mod birth;
 mod bootstrap;
 mod changes;
 mod checkpoints;
@@ -12,9 +11,11 @@ mod client;
 pub mod clock;
 mod connection;
 pub mod disk;
-mod forms;
+mod disk_space;
+mod encoding;
 pub mod identity;
 mod log;
+mod markers;
 mod members;
 mod metrics;
 mod network;
@@ -34,21 +35,21 @@ mod runtime;
 mod server;
 mod snapshot;
 mod snapshot_dir;
-mod snapshot_due;
-mod space;
+mod snapshot_trigger;
+mod startup_check;
 mod state_machine;
 mod status;
 mod store;
-mod stored;
 pub mod transport;
 mod types;
 mod wire;
 
-pub use asked::Bearer;
+pub use authorization::Bearer;
 pub use bootstrap::TOKEN_FILE;
 pub use changes::Changes;
 pub use checkpoints::StateHashes;
 pub use client::{Client, ClientOptions, NodeStanding};
+pub use disk_space::Space;
 pub use log::{Doubt, LogSizes, LogStore};
 pub use members::{
     JoinError, Member, MembersError, Newcomer, NoTicket, Papers, Removed, Role, Ticket, Voting, mark_joined,
@@ -60,7 +61,6 @@ pub use options::{Compaction, OpenError, Options, Timings};
 pub use outcome::{Committed, ProposeError};
 pub use runtime::Runtime;
 pub use snapshot::{SnapshotError, SnapshotFile};
-pub use space::Space;
 pub use state_machine::{Applied, StateMachine, View};
 pub use status::{Leadership, Status};
 pub use store::Store;

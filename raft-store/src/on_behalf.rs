@@ -2,8 +2,8 @@
 
 use domain::{Command, NodeId};
 
-use crate::asked::Bearer;
-use crate::members::{Ask, MembersError, Told};
+use crate::authorization::Bearer;
+use crate::members::{MembersError, MembersReply, MembersRequest};
 use crate::outcome::{Committed, ProposeError};
 use crate::store::Store;
 
@@ -30,13 +30,22 @@ impl OnBehalf<'_> {
 
     /// Like [`Store::remove_member`].
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
-        self.store.membership().ask_for_change(Ask::Remove(node), Some(self.bearer)).await.map(drop)
+        self.store
+            .membership()
+            .request_change(MembersRequest::Remove(node), Some(self.bearer))
+            .await
+            .map(drop)
     }
 
     /// Like [`Store::transfer_leader`].
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
-        match self.store.membership().ask_for_change(Ask::TransferLeader(to), Some(self.bearer)).await? {
-            Told::Leader(leader) => Ok(leader),
+        match self
+            .store
+            .membership()
+            .request_change(MembersRequest::TransferLeader(to), Some(self.bearer))
+            .await?
+        {
+            MembersReply::Leader(leader) => Ok(leader),
             _ => Err(MembersError::Unknown),
         }
     }

@@ -11,7 +11,7 @@ use crate::clock::SharedClock;
 use crate::disk::SharedDisk;
 use crate::members::Voting;
 use crate::planted::{self, Bug};
-use crate::quarantine::REPAIR;
+use crate::quarantine::REPAIR_HINT;
 use crate::transport::{Listener, Transport};
 use crate::{Doubt, LogSizes};
 
@@ -93,7 +93,7 @@ pub enum OpenError {
     /// The node had a log and a vote, but they are missing now.
     #[error(
         "{} belongs to a member of a cluster, but its log is missing: the node may not vote again under its \
-         old id. {REPAIR}",
+         old id. {REPAIR_HINT}",
         path.display()
     )]
     Wiped { path: PathBuf },
@@ -107,7 +107,7 @@ pub enum OpenError {
     Shortened { path: PathBuf, doubt: Doubt },
     /// The log does not go back as far as the snapshot.
     #[error(
-        "the state in {} is damaged: the entries up to {purged} are in neither the log nor the snapshot. {REPAIR}",
+        "the state in {} is damaged: the entries up to {purged} are in neither the log nor the snapshot. {REPAIR_HINT}",
         path.display()
     )]
     NoSnapshot { path: PathBuf, purged: u64 },

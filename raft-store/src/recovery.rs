@@ -22,7 +22,7 @@ use rand::Rng;
 
 use crate::disk::{LocalDisk, SharedDisk};
 use crate::members::{mark_joined, marked_joined};
-use crate::quarantine::REPAIR;
+use crate::quarantine::REPAIR_HINT;
 use crate::random::Random;
 use crate::types::{NodeAddress, TypeConfig};
 use crate::{Doubt, LogSizes, LogStore, StateMachine, identity};
@@ -113,8 +113,10 @@ impl Recovery {
                 .await
                 .map_err(failed("cannot read the log"))?;
             if entries.is_empty() {
-                let why =
-                    io::Error::new(io::ErrorKind::InvalidData, format!("entry {from} is missing. {REPAIR}"));
+                let why = io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("entry {from} is missing. {REPAIR_HINT}"),
+                );
                 return Err(failed("cannot read the log")(why));
             }
             let entries = stream::iter(entries.into_iter().map(|entry| Ok((entry, None))));
@@ -157,7 +159,7 @@ impl Recovery {
     /// cluster's id. An interruption leaves either the old cluster or the new one. Running it again makes
     /// another new cluster.
     pub async fn carry_out(self, me: NodeAddress, at: Timestamp) -> Result<ClusterId, RecoverError> {
-        let cluster = new_cluster(at);
+        let cluster = new_cluster_id(at);
         let others: Vec<(NodeId, NodeName)> = self
             .found
             .members
@@ -172,13 +174,13 @@ impl Recovery {
         if marked_joined(data_dir).map_err(failed(data_dir, "cannot read the mark"))?.is_some() {
             mark_joined(data_dir, cluster).map_err(failed(data_dir, "cannot write the mark"))?;
         }
-        go_on_alone(data_dir, self.log, self.machine, last, self.node, me, &state).await?;
+        become_sole_member(data_dir, self.log, self.machine, last, self.node, me, &state).await?;
         Ok(cluster)
     }
 }
 
 /// Creates the id of a new cluster.
-pub(crate) fn new_cluster(at: Timestamp) -> ClusterId {
+pub(crate) fn new_cluster_id(at: Timestamp) -> ClusterId {
     let mut random = Random;
     ClusterId::from_parts(at, u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()))
 }
@@ -193,7 +195,7 @@ pub(crate) fn failed(
 
 /// Makes a node the only member of a cluster. The cluster has this state as of the entry `last`, and an empty
 /// log.
-pub(crate) async fn go_on_alone(
+pub(crate) async fn become_sole_member(
     data_dir: &Path,
     mut log: LogStore,
     machine: StateMachine,

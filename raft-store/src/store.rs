@@ -13,12 +13,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::asked::Bearer;
-use crate::birth;
+use crate::authorization::Bearer;
 use crate::changes::Changes;
-use crate::connection::{Caller, Connection};
+use crate::connection::{Connection, Connector};
 use crate::disk::{self, SharedDisk};
-use crate::members::{self, Book, Joined, Members, Rules};
+use crate::markers;
+use crate::members::{self, AddressBook, JoinedCluster, Members, VotingRules};
 use crate::network::Network;
 use crate::options::{OpenError, Options, Timings, config};
 use crate::outcome::{Committed, ProposeError};
@@ -29,13 +29,15 @@ use crate::state_machine::RaftHandle;
 use crate::status::{Leadership, Status};
 use crate::types::NodeAddress;
 use crate::wire::{Probe, Request, Response};
-use crate::{LogStore, Space, StateMachine, View, bootstrap, metrics, snapshot_due, space, stored};
+use crate::{
+    LogStore, Space, StateMachine, View, bootstrap, disk_space, metrics, snapshot_trigger, startup_check,
+};
 
 /// Pause between two requests for the index of a linearizable read while there is no leader.
-const READ_AGAIN: Duration = Duration::from_millis(50);
+const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Timeout for the last users of the log to stop after Raft has ended.
-const CLOSING: Duration = Duration::from_secs(30);
+const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The replicated state of the cluster as this node has it. Clones share the store.
 #[derive(Clone)]
@@ -46,7 +48,7 @@ pub struct Store {
 pub(crate) struct Inner {
     raft: RaftHandle,
     view: View,
-    caller: Caller,
+    caller: Connector,
     proposals: Proposals,
     leadership: watch::Receiver<Leadership>,
     timings: Timings,
@@ -71,30 +73,32 @@ impl Store {
         let disk = options.disk;
         let sizes = options.log_sizes;
         let open_log = move |disk: SharedDisk, dir: &Path| LogStore::open(disk, dir, sizes);
-        let log = open_at(&disk, "the log", options.data_dir.join("log"), open_log).await?;
-        let mut machine = open_at(&disk, "the state", state_dir, StateMachine::open).await?;
-        stored::check(&options.data_dir, options.node, log.clone(), &mut machine).await?;
+        let log = open_blocking(&disk, "the log", options.data_dir.join("log"), open_log).await?;
+        let mut machine = open_blocking(&disk, "the state", state_dir, StateMachine::open).await?;
+        startup_check::check(&options.data_dir, options.node, log.clone(), &mut machine).await?;
         // Make the new names in the directory survive a power failure. Without them, a node could vote twice
         // in one term.
         let sync = |disk: SharedDisk, dir: &Path| disk.sync_dir(dir);
-        open_at(&disk, "the data directory", options.data_dir.clone(), sync).await?;
-        let read = |disk: SharedDisk, dir: &Path| Joined::read(&*disk, dir);
-        let joined = open_at(&disk, "the mark of joining", options.data_dir.clone(), read).await?;
-        let read =
-            |disk: SharedDisk, dir: &Path| Ok((birth::load_founders(&*disk, dir)?, birth::had_log(&*disk, dir)?));
-        let (seen_before, had_log) = open_at(&disk, "the marks", options.data_dir.clone(), read).await?;
+        open_blocking(&disk, "the data directory", options.data_dir.clone(), sync).await?;
+        let read = |disk: SharedDisk, dir: &Path| JoinedCluster::read(&*disk, dir);
+        let joined = open_blocking(&disk, "the mark of joining", options.data_dir.clone(), read).await?;
+        let read = |disk: SharedDisk, dir: &Path| {
+            Ok((markers::load_founders(&*disk, dir)?, markers::is_marked_as_member(&*disk, dir)?))
+        };
+        let (stored_founders, is_marked_as_member) =
+            open_blocking(&disk, "the marks", options.data_dir.clone(), read).await?;
         let snapshots = machine.snapshots();
         let view = machine.view();
         let log_open = log.watch_open();
         let timings = options.timings;
         let me = options.node.0;
         let connect_timeout = timings.election;
-        let caller = Caller {
+        let caller = Connector {
             transport: options.transport,
             disk: disk.clone(),
             from: me,
             view: view.clone(),
-            book: Book::default(),
+            addresses: AddressBook::default(),
             joined,
             connect_timeout,
             guest: false,
@@ -105,12 +109,17 @@ impl Store {
         let config =
             Arc::new(Config { enable_elect: !quarantine.is_on(), ..config(timings, options.compaction)? });
         let (space_sender, space) = watch::channel(Space::default());
-        let looks =
-            space::watch(disk.clone(), options.data_dir.clone(), options.min_free, log.clone(), space_sender);
+        let space_watch = disk_space::watch(
+            disk.clone(),
+            options.data_dir.clone(),
+            options.min_free,
+            log.clone(),
+            space_sender,
+        );
         let raft = Raft::new(me, config, network, log.clone(), machine)
             .await
             .map_err(|e| OpenError::Raft { why: e.to_string() })?;
-        if had_log && !raft.is_initialized().await.unwrap_or(true) {
+        if is_marked_as_member && !raft.is_initialized().await.unwrap_or(true) {
             // Ignore errors here, because the node does not start anyway.
             let _ = raft.shutdown().await;
             return Err(OpenError::Wiped { path: options.data_dir });
@@ -118,22 +127,28 @@ impl Store {
         let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
         let (proposals, pending) = Proposals::channel(timings.propose);
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
-        let least = options.compaction.snapshot_every;
+        let snapshot_every = options.compaction.snapshot_every;
         let (failed_sender, failed) = watch::channel(None);
-        tasks.spawn(until(shutdown.clone(), looks));
-        tasks.spawn(until(shutdown.clone(), snapshot_due::run(raft.clone(), view.clone(), least)));
-        tasks.spawn(until(shutdown.clone(), watch_raft(raft.clone(), me, leadership_sender, failed_sender)));
+        tasks.spawn(until_shutdown(shutdown.clone(), space_watch));
+        tasks.spawn(until_shutdown(
+            shutdown.clone(),
+            snapshot_trigger::run(raft.clone(), view.clone(), snapshot_every),
+        ));
+        tasks.spawn(until_shutdown(
+            shutdown.clone(),
+            watch_raft(raft.clone(), me, leadership_sender, failed_sender),
+        ));
         let probe = Probe {
             node: me,
             name: options.name.to_string(),
             cluster_addr: options.cluster_addr,
             initialized: false,
             expect: options.bootstrap_expect as u64,
-            sees: Vec::new(),
+            visible_nodes: Vec::new(),
         };
-        let (sees, seen) = watch::channel(Vec::new());
-        let (begins, begun_with) = watch::channel(seen_before);
-        let (heard_sender, heard) = watch::channel(Instant::now());
+        let (visible_nodes, seen) = watch::channel(Vec::new());
+        let (founders, founders_receiver) = watch::channel(stored_founders);
+        let (leader_contact_sender, leader_contact) = watch::channel(Instant::now());
         let members = Arc::new(Members {
             raft: raft.clone(),
             view: view.clone(),
@@ -141,33 +156,33 @@ impl Store {
             clock: options.clock.clone(),
             leadership: leadership.clone(),
             timings,
-            rules: Rules::new(options.voting, timings.heartbeat),
+            rules: VotingRules::new(options.voting, timings.heartbeat),
             me: NodeAddress { name: probe.name.clone(), cluster_addr: probe.cluster_addr.clone() },
-            heard,
+            leader_contact,
             removed: watch::Sender::new(None),
-            memory: Mutex::default(),
-            vouching: tokio::sync::Mutex::default(),
+            observations: Mutex::default(),
+            confirmed_callers: tokio::sync::Mutex::default(),
             signer: OnceLock::new(),
         });
-        tasks.spawn(until(shutdown.clone(), members::manage(Arc::clone(&members))));
-        tasks.spawn(until(shutdown.clone(), members::watch_standing(Arc::clone(&members))));
+        tasks.spawn(until_shutdown(shutdown.clone(), members::manage(Arc::clone(&members))));
+        tasks.spawn(until_shutdown(shutdown.clone(), members::watch_for_removal(Arc::clone(&members))));
         if let Some(doubt) = log.doubt() {
             let inquiry = quarantine::run(quarantine.clone(), doubt, Arc::clone(&members), log);
-            tasks.spawn(until(shutdown.clone(), inquiry));
+            tasks.spawn(until_shutdown(shutdown.clone(), inquiry));
         }
         let server = Server {
             raft: raft.clone(),
             view: view.clone(),
             me: probe.clone(),
-            sees: seen,
-            begins: begun_with,
+            visible_nodes: seen,
+            founders: founders_receiver,
             receiver: Receiver::new(Arc::clone(&snapshots)),
             snapshots,
             clock: options.clock.clone(),
             space: space.clone(),
             propose_timeout: timings.propose,
             members: Arc::clone(&members),
-            heard: heard_sender,
+            leader_contact: leader_contact_sender,
             quarantine: quarantine.clone(),
         };
         tasks.spawn(Arc::new(server).run(options.incoming, tasks.clone(), shutdown.clone()));
@@ -182,7 +197,7 @@ impl Store {
         tasks.spawn(proposer.run(pending, shutdown.clone()));
         let hand_over =
             members::hand_over_on_low_disk(space.clone(), leadership.clone(), Arc::clone(&members));
-        tasks.spawn(until(shutdown.clone(), hand_over));
+        tasks.spawn(until_shutdown(shutdown.clone(), hand_over));
         let inner = Inner {
             raft: raft.clone(),
             view,
@@ -200,19 +215,19 @@ impl Store {
             losses,
         };
         let store = Self { inner: Arc::new(inner) };
-        let begin = bootstrap::run(bootstrap::Plan {
+        let begin = bootstrap::run(bootstrap::Bootstrap {
             store: store.downgrade(),
             raft,
             caller,
             me: probe,
             clock: options.clock,
             disk,
-            sees,
-            begins,
+            visible_nodes,
+            founders,
             seeds: options.seeds,
             data_dir: options.data_dir,
         });
-        store.inner.tasks.spawn(until(store.inner.shutdown.clone(), begin));
+        store.inner.tasks.spawn(until_shutdown(store.inner.shutdown.clone(), begin));
         Ok(store)
     }
 
@@ -309,7 +324,8 @@ impl Store {
                 match self.leaders_read_index().await {
                     Ok(index) => break index,
                     Err(ProposeError::Unavailable) => {
-                        if let Ok(Err(_)) = tokio::time::timeout(READ_AGAIN, leadership.changed()).await {
+                        if let Ok(Err(_)) = tokio::time::timeout(READ_RETRY_DELAY, leadership.changed()).await
+                        {
                             return Err(ProposeError::Stopped);
                         }
                     }
@@ -388,10 +404,10 @@ impl Store {
         self.inner.tasks.wait().await;
         let mut open = self.inner.log_open.clone();
         let closed = async { while open.changed().await.is_ok() {} };
-        if tokio::time::timeout(CLOSING, closed).await.is_err() {
+        if tokio::time::timeout(LOG_CLOSE_TIMEOUT, closed).await.is_err() {
             tracing::warn!(
                 "the log is still in use {} after the store was stopped",
-                common::duration::format(CLOSING.as_millis() as u64)
+                common::duration::format(LOG_CLOSE_TIMEOUT.as_millis() as u64)
             );
         }
     }
@@ -409,7 +425,7 @@ pub(crate) fn upgrade(weak: &WeakStore) -> Option<Store> {
     weak.upgrade().map(Inner::store)
 }
 
-async fn until(shutdown: CancellationToken, work: impl Future<Output = ()>) {
+async fn until_shutdown(shutdown: CancellationToken, work: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         () = shutdown.cancelled() => {}
@@ -417,7 +433,7 @@ async fn until(shutdown: CancellationToken, work: impl Future<Output = ()>) {
     }
 }
 
-async fn open_at<T: Send + 'static>(
+async fn open_blocking<T: Send + 'static>(
     on: &SharedDisk,
     what: &'static str,
     path: PathBuf,

@@ -6,7 +6,7 @@
 
 list_skips() {
     skip_unless is_root "root" \
-        crates/containers/src/docker/guard/tests.rs::job_reaches_other_servers_but_not_its_node_or_metadata_services \
+        crates/containers/src/docker/firewall/tests.rs::job_reaches_other_servers_but_not_its_node_or_metadata_services \
         node/tests/docker_package.rs::container_image_starts_a_working_node \
         node/tests/docker_package.rs::debian_package_has_a_valid_unit_that_starts_a_working_node \
         crates/git/src/checkout.rs::chown_changes_links_and_not_their_targets

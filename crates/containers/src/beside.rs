@@ -1,5 +1,5 @@
-//! Containers beside a job's own: services and container steps. They belong to the attempt like its own
-//! container does: they have the same labels, network and permit, and are removed with it.
+//! Sidecars: an attempt's services and container steps. They share the labels, network and permit of the job's
+//! container, and are removed with it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,7 +16,7 @@ use super::eviction::{Eviction, Usage};
 use super::options::{self, ContainerOptions};
 use super::{ContainerId, Device, Error, Exit, Lease, Mount};
 
-/// What a container is for its attempt.
+/// The role of a container in its attempt.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     /// The job's own container, in which its steps run.
@@ -54,7 +54,7 @@ impl FromStr for Part {
     }
 }
 
-/// What a container may get besides an image and limits.
+/// Optional settings of a container, besides its image and limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Extras {
     pub options: ContainerOptions,
@@ -75,27 +75,28 @@ pub struct Volume {
 }
 
 /// Paths in a container that belong to the node or the engine.
-const TAKEN: [&str; 6] = ["/troupe", "/troupe-init", "/troupe-objects", "/proc", "/sys", "/dev"];
+const RESERVED_PATHS: [&str; 6] = ["/troupe", "/troupe-init", "/troupe-objects", "/proc", "/sys", "/dev"];
 
 /// How the names of the node's own volumes begin.
-const RESERVED: &str = "troupe.";
+const RESERVED_VOLUME_PREFIX: &str = "troupe.";
 
 impl Volume {
     /// The volume for installed tools at `path`. `image` is the id of the image that fills it.
     #[must_use]
     pub fn for_tools(repo: RepoId, slot: u16, image: &str, path: &str) -> Self {
-        let name = format!("{RESERVED}tools-{slot}-{:.12}", image.trim_start_matches("sha256:"));
+        let name =
+            format!("{RESERVED_VOLUME_PREFIX}tools-{slot}-{:.12}", image.trim_start_matches("sha256:"));
         Self { name: Some((repo, name)), path: path.to_owned(), read_only: false }
     }
 
-    /// The volume that a job of this scope gets for the one that it has named.
+    /// Maps the volume that a workflow names to the one that this scope may use.
     #[must_use]
     pub fn within(self, scope: VolumeScope) -> Self {
         let name = self.name.and_then(|(repo, name)| match scope {
             VolumeScope::Job => None,
             // Before release 0.3, every branch could write to the volumes with the plain names.
             VolumeScope::Branches => Some((repo, name)),
-            VolumeScope::ProtectedRefs => Some((repo, format!("{RESERVED}protected-{name}"))),
+            VolumeScope::ProtectedRefs => Some((repo, format!("{RESERVED_VOLUME_PREFIX}protected-{name}"))),
         });
         Self { name, ..self }
     }
@@ -129,11 +130,11 @@ impl Volume {
             }
             Some(path) => (Some(first), path),
         };
-        let fine = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.');
-        if name.is_some_and(|name| name.is_empty() || name.len() > 100 || !name.bytes().all(fine)) {
+        let is_valid_byte = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.');
+        if name.is_some_and(|name| name.is_empty() || name.len() > 100 || !name.bytes().all(is_valid_byte)) {
             return Err(refused("a volume's name has 1 to 100 letters, digits, '-', '_' and '.'"));
         }
-        if name.is_some_and(|name| name.starts_with(RESERVED)) {
+        if name.is_some_and(|name| name.starts_with(RESERVED_VOLUME_PREFIX)) {
             return Err(refused("names that begin with `troupe.` belong to the node; choose another"));
         }
         let plain = path.split('/').skip(1).all(|part| !matches!(part, "" | "." | ".."));
@@ -142,7 +143,7 @@ impl Volume {
         }
         let below =
             |taken: &&str| path.strip_prefix(*taken).is_some_and(|r| r.is_empty() || r.starts_with('/'));
-        if path == "/workspace" || TAKEN.iter().any(below) {
+        if path == "/workspace" || RESERVED_PATHS.iter().any(below) {
             return Err(refused("nothing can be mounted there"));
         }
         let name = match (name, repo) {
@@ -250,12 +251,12 @@ pub trait Beside: Send + Sync {
         image: &'a str,
         credentials: Option<&'a (String, String)>,
     ) -> BoxFuture<'a, Result<(), Error>>;
-    /// Creates and starts a container. With `heard`, the stream has its output from the first byte. If the
+    /// Creates and starts a container. With `attach`, the stream has its output from the first byte. If the
     /// container was started before, the stream has only what the engine has kept.
     fn start_beside(
         &self,
         spec: BesideSpec,
-        heard: bool,
+        attach: bool,
     ) -> BoxFuture<'_, Result<(ContainerId, Bytestream), Error>>;
     /// Starts a Docker engine for one job, and returns when it answers at the file `socket`. Whoever can use it is in
     /// effect root on this machine.
@@ -264,7 +265,7 @@ pub trait Beside: Send + Sync {
         spec: BesideSpec,
         socket: &'a str,
     ) -> BoxFuture<'a, Result<ContainerId, Error>>;
-    /// Gives this process's user the content of these directories of a job's own engine, so that it can be removed.
+    /// Makes this process's user the owner of these directories of a job's engine, so that they can be removed.
     fn give_back<'a>(
         &'a self,
         id: &'a ContainerId,
@@ -290,9 +291,9 @@ pub trait Beside: Send + Sync {
         tar: BoxStream<'static, std::io::Result<Bytes>>,
     ) -> BoxFuture<'a, Result<(), Error>>;
     fn made_with<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<MadeWith, Error>>;
-    /// Removes images and volumes that this node brought, least recently used first, while they exceed the budget or
-    /// the disk is low. Tells `removed` of each. What a container has stays, and so do the images in `needed` and
-    /// those of the node's configuration.
+    /// Removes images and volumes that this node created, least recently used first, while they exceed the budget or
+    /// the disk is low. Calls `removed` for each. Keeps those in use, the images in `needed` and the configured
+    /// images.
     fn evict<'a>(
         &'a self,
         needed: &'a [String],
@@ -365,7 +366,7 @@ mod tests {
         assert_eq!(Volume::parse("data:/var/lib/data", repo)?, named("/var/lib/data", false));
         assert_eq!(Volume::parse("data:/x:ro", repo)?, named("/x", true));
         assert_eq!(Volume::parse("/scratch", None)?.name, None);
-        for (text, words) in [
+        for (text, error_text) in [
             ("/:/host", "directories of the host"),
             ("/var/run/docker.sock:/var/run/docker.sock", "directories of the host"),
             ("./x:/x", "directories of the host"),
@@ -386,7 +387,7 @@ mod tests {
             ("", "not absolute"),
         ] {
             let error = Volume::parse(text, repo).err().map(|e| e.to_string()).unwrap_or_default();
-            assert!(error.contains(words), "{text}: {error}");
+            assert!(error.contains(error_text), "{text}: {error}");
         }
         let of_none = Volume::parse("data:/x", None).err().map(|e| e.to_string()).unwrap_or_default();
         assert!(of_none.contains("this job has none"), "{of_none}");

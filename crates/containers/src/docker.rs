@@ -1,35 +1,35 @@
 //! Runs containers on the Docker engine, with defaults that a job cannot loosen. The only module that uses
 //! bollard.
 
-mod answers;
-mod beside;
-mod blame;
 mod body;
 mod build;
+mod build_context;
+mod classify_error;
+mod cleanup;
 mod devices;
 mod dockerfile;
 mod engine;
 mod evict;
+mod firewall;
 #[cfg(test)]
 mod golden;
-mod guard;
 mod images;
+mod inspect_image;
+mod job_engine;
 mod labels;
 mod ledger;
 mod lifecycle;
-mod lines;
-mod look;
+mod line_file;
 mod networks;
 mod options;
-mod own_engine;
-mod parcel;
 mod podman;
-mod private;
+mod private_images;
 mod registries;
+mod responses;
 mod running_builds;
+mod sidecars;
 mod triggers;
 mod volume_sizes;
-mod whole;
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -40,7 +40,7 @@ use domain::NodeId;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use self::blame::request_error;
+use self::classify_error::request_error;
 use self::engine::Engine;
 pub use self::options::DockerOptions;
 pub use self::registries::Registry;
@@ -115,7 +115,7 @@ impl Executor for DockerExecutor {
 
     fn wait(&self, id: &ContainerId) -> BoxFuture<'_, Result<Exit, Error>> {
         let id = id.0.clone();
-        async move { self.engine()?.end(id).await }.boxed()
+        async move { self.engine()?.wait_for_exit(id).await }.boxed()
     }
 
     fn pause(&self, id: &ContainerId) -> BoxFuture<'_, Result<(), Error>> {

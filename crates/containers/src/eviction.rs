@@ -1,4 +1,4 @@
-//! Decides which of the images and volumes that a node brought are removed next.
+//! Decides which of the images and volumes that a node created are removed next.
 
 use std::io;
 use std::path::Path;
@@ -35,7 +35,7 @@ pub struct Budget {
     pub low: Option<u64>,
     /// Whatever `low` says, the disk is low with fewer free bytes than this.
     pub reserve: u64,
-    /// What was used within this time stays: its container may be about to be created.
+    /// Items used within this time are kept, because their container may be about to be created.
     pub grace: Duration,
 }
 
@@ -58,7 +58,7 @@ impl Budget {
         disk.free < low.max(self.reserve)
     }
 
-    /// Why something must go while `used` bytes are taken. None if all may stay.
+    /// The reason to evict when `used` bytes are taken. None if no eviction is needed.
     pub(crate) fn pressure(&self, used: u64, disk: Option<DiskSpace>) -> Option<Reason> {
         if disk.is_some_and(|disk| self.is_low(disk)) {
             return Some(Reason::DiskLow);
@@ -114,14 +114,14 @@ pub struct Eviction {
     pub reason: Reason,
 }
 
-/// What the images and volumes of a node take, and may take, in bytes.
+/// The disk usage of a node's images and volumes, and their budget, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
     pub bytes: u64,
     pub budget: u64,
 }
 
-/// An image or volume that this node brought.
+/// An image or volume that this node created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Item {
     pub(crate) kind: Kind,

@@ -73,12 +73,12 @@ impl FakeExecutor {
             .spawn()
             .map_err(|error| Error::Refused { action: "start a process", why: error.to_string() })?;
         let pid = child.id().and_then(|pid| Pid::from_raw(pid as i32));
-        let (told, exit) = watch::channel(None);
+        let (exit_sender, exit) = watch::channel(None);
         self.reapers.spawn(async move {
             use std::os::unix::process::ExitStatusExt;
             let ended = child.wait().await;
             let code = ended.map_or(-1, |s| s.code().unwrap_or_else(|| 128 + s.signal().unwrap_or_default()));
-            told.send_replace(Some(Exit { code: i64::from(code), oom_killed: false, error: None }));
+            exit_sender.send_replace(Some(Exit { code: i64::from(code), oom_killed: false, error: None }));
         });
         let process = Process { attempt: spec.attempt, fence: spec.fence, pid, exit };
         self.lock().insert(id.clone(), process);
@@ -121,26 +121,26 @@ impl FakeExecutor {
 /// Processes have no mounts of their own, so mounts below the control directory become symbolic links there.
 fn link(spec: &ContainerSpec) -> io::Result<()> {
     for mount in &spec.mounts {
-        let Some(place) = mount.to.strip_prefix(CONTROL).map(|name| spec.control_dir.join(name)) else {
+        let Some(link_path) = mount.to.strip_prefix(CONTROL).map(|name| spec.control_dir.join(name)) else {
             continue;
         };
-        safe_fs::remove_tree(&place)?;
-        std::os::unix::fs::symlink(&mount.from, place)?;
+        safe_fs::remove_tree(&link_path)?;
+        std::os::unix::fs::symlink(&mount.from, link_path)?;
     }
     Ok(())
 }
 
 /// The children of a process that have not been reaped, as /proc lists them.
-fn children(of: Pid) -> Vec<Pid> {
-    let tasks = std::fs::read_dir(format!("/proc/{}/task", of.as_raw_nonzero()));
+fn children(parent: Pid) -> Vec<Pid> {
+    let tasks = std::fs::read_dir(format!("/proc/{}/task", parent.as_raw_nonzero()));
     let lists = tasks
         .into_iter()
         .flatten()
         .flatten()
         .map(|task| std::fs::read_to_string(task.path().join("children")));
     let lists: Vec<String> = lists.map(Result::unwrap_or_default).collect();
-    let words = lists.iter().flat_map(|list| list.split_whitespace());
-    words.filter_map(|word| Pid::from_raw(word.parse().ok()?)).collect()
+    let error_text = lists.iter().flat_map(|list| list.split_whitespace());
+    error_text.filter_map(|word| Pid::from_raw(word.parse().ok()?)).collect()
 }
 
 impl Executor for FakeExecutor {

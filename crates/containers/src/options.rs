@@ -11,7 +11,7 @@ use super::Error;
 /// Maximum length of the text, in bytes.
 const MAX_BYTES: usize = 16 * 1024;
 /// The engine accepts no shorter time for a health check.
-const SHORTEST: Duration = Duration::from_millis(1);
+const MIN_HEALTH_DURATION: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ContainerOptions {
@@ -60,7 +60,7 @@ pub struct Health {
 }
 
 /// Allowed options, as errors list them.
-const ALLOWED: &str = "--health-cmd, --health-interval, --health-timeout, --health-retries, --health-start-period, \
+const ALLOWED_OPTIONS: &str = "--health-cmd, --health-interval, --health-timeout, --health-retries, --health-start-period, \
                        --no-healthcheck, --hostname, --user, --workdir, --entrypoint, --shm-size, --tmpfs, --ulimit, \
                        --memory, --cpus, --name, --network-alias, --env, --label, --read-only";
 
@@ -72,22 +72,22 @@ const ULIMITS: [&str; 9] = ["as", "core", "cpu", "data", "fsize", "memlock", "no
 /// [`Error::NotAllowed`] with the option and what is allowed.
 pub fn parse(text: &str) -> Result<ContainerOptions, Error> {
     let mut options = ContainerOptions::default();
-    let mut words = split(text)?.into_iter();
-    while let Some(word) = words.next() {
-        let (name, given) = match word.split_once('=') {
+    let mut error_text = split(text)?.into_iter();
+    while let Some(word) = error_text.next() {
+        let (name, explicit) = match word.split_once('=') {
             Some((name, value)) if name.starts_with("--") => (name.to_owned(), Some(value.to_owned())),
             _ => (word.clone(), None),
         };
-        let (name, given) = long(&name, given);
-        if switch(&mut options, &name, given.as_deref())? {
+        let (name, explicit) = long(&name, explicit);
+        if set_flag(&mut options, &name, explicit.as_deref())? {
             continue;
         }
         if !takes_value(&name) {
             return Err(not_allowed(&word));
         }
-        let value = match given {
+        let value = match explicit {
             Some(value) => value,
-            None => words.next().ok_or_else(|| refused(format!("{name} has no value")))?,
+            None => error_text.next().ok_or_else(|| refused(format!("{name} has no value")))?,
         };
         set(&mut options, &name, value)?;
     }
@@ -95,7 +95,7 @@ pub fn parse(text: &str) -> Result<ContainerOptions, Error> {
 }
 
 /// Turns a short option into its long form. The value may follow a short option without a space.
-fn long(name: &str, given: Option<String>) -> (String, Option<String>) {
+fn long(name: &str, explicit: Option<String>) -> (String, Option<String>) {
     for (short, long) in [
         ("-h", "--hostname"),
         ("-u", "--user"),
@@ -105,22 +105,22 @@ fn long(name: &str, given: Option<String>) -> (String, Option<String>) {
         ("-l", "--label"),
     ] {
         match name.strip_prefix(short) {
-            Some("") => return (long.to_owned(), given),
-            Some(value) if given.is_none() => return (long.to_owned(), Some(value.to_owned())),
+            Some("") => return (long.to_owned(), explicit),
+            Some(value) if explicit.is_none() => return (long.to_owned(), Some(value.to_owned())),
             _ => {}
         }
     }
-    (name.to_owned(), given)
+    (name.to_owned(), explicit)
 }
 
 /// Sets an option without a value. Returns false if `name` is not such an option.
-fn switch(options: &mut ContainerOptions, name: &str, given: Option<&str>) -> Result<bool, Error> {
+fn set_flag(options: &mut ContainerOptions, name: &str, explicit: Option<&str>) -> Result<bool, Error> {
     let flag = match name {
         "--no-healthcheck" => &mut options.health.none,
         "--read-only" => &mut options.read_only,
         _ => return Ok(false),
     };
-    *flag = match given {
+    *flag = match explicit {
         None | Some("true") => true,
         Some("false") => false,
         Some(other) => return Err(refused(format!("{name}={other:?} is neither true nor false"))),
@@ -129,13 +129,13 @@ fn switch(options: &mut ContainerOptions, name: &str, given: Option<&str>) -> Re
 }
 
 fn takes_value(name: &str) -> bool {
-    // `switch` has already handled the options without a value.
-    ALLOWED.split(", ").any(|allowed| allowed == name)
+    // `set_flag` has already handled the options without a value.
+    ALLOWED_OPTIONS.split(", ").any(|allowed| allowed == name)
 }
 
 fn set(options: &mut ContainerOptions, name: &str, value: String) -> Result<(), Error> {
     let bad = |why: &str| refused(format!("{name}={value:?} {why}"));
-    let time = || duration(&value).ok_or_else(|| bad("is not a time such as 500ms, 10s or 1m30s"));
+    let time = || parse_go_duration(&value).ok_or_else(|| bad("is not a time such as 500ms, 10s or 1m30s"));
     let size = || parse_size(&value).ok_or_else(|| bad("is not a size such as 64m or 2g"));
     match name {
         "--health-cmd" => options.health.command = Some(value),
@@ -157,7 +157,7 @@ fn set(options: &mut ContainerOptions, name: &str, value: String) -> Result<(), 
         "--shm-size" => options.shm_bytes = Some(size()?),
         "--memory" => options.memory = Some(size()?),
         "--cpus" => {
-            options.cpu_millis = Some(cpus(&value).ok_or_else(|| bad("is not a number such as 0.5"))?)
+            options.cpu_millis = Some(parse_cpus(&value).ok_or_else(|| bad("is not a number such as 0.5"))?)
         }
         "--tmpfs" => {
             let (path, how) = value.split_once(':').unwrap_or((&value, ""));
@@ -167,7 +167,7 @@ fn set(options: &mut ContainerOptions, name: &str, value: String) -> Result<(), 
             options.tmpfs.push((path.to_owned(), how.to_owned()));
         }
         "--ulimit" => {
-            let limit = ulimit(&value).ok_or_else(|| bad("is not NAME=SOFT or NAME=SOFT:HARD"))?;
+            let limit = parse_ulimit(&value).ok_or_else(|| bad("is not NAME=SOFT or NAME=SOFT:HARD"))?;
             if !ULIMITS.contains(&limit.0.as_str()) {
                 return Err(bad(&format!("is not one of {}", ULIMITS.join(", "))));
             }
@@ -199,7 +199,7 @@ fn not_allowed(word: &str) -> Error {
     let named: String = word.chars().filter(|c| !c.is_control()).take(100).collect();
     let is_device = word.starts_with("--gpus") || word.starts_with("--device");
     let hint = if is_device { "; ask for devices with x-troupe.resources.devices" } else { "" };
-    refused(format!("the option {named:?} is not allowed; allowed are {ALLOWED}{hint}"))
+    refused(format!("the option {named:?} is not allowed; allowed are {ALLOWED_OPTIONS}{hint}"))
 }
 
 /// Splits text into words as a shell does. Only quotes and backslashes are special.
@@ -210,40 +210,40 @@ pub fn split(text: &str) -> Result<Vec<String>, Error> {
     if text.contains('\0') {
         return Err(refused("the options contain a NUL".to_owned()));
     }
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        match (quote, letter) {
-            (Some(open), letter) if letter == open => quote = None,
+    let (mut error_text, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        match (quote, character) {
+            (Some(open), character) if character == open => quote = None,
             (None, '\'' | '"') => {
-                quote = Some(letter);
+                quote = Some(character);
                 word.get_or_insert_default();
             }
-            (None, letter) if letter.is_whitespace() => words.extend(word.take()),
+            (None, character) if character.is_whitespace() => error_text.extend(word.take()),
             (None | Some('"'), '\\') => {
                 let next =
-                    letters.next().ok_or_else(|| refused("the options end in a backslash".to_owned()))?;
+                    characters.next().ok_or_else(|| refused("the options end in a backslash".to_owned()))?;
                 let word = word.get_or_insert_default();
                 if quote.is_some() && !matches!(next, '"' | '\\' | '$' | '`') {
                     word.push('\\');
                 }
                 word.push(next);
             }
-            (_, letter) => word.get_or_insert_default().push(letter),
+            (_, character) => word.get_or_insert_default().push(character),
         }
     }
     match quote {
         Some(quote) => Err(refused(format!("the quote {quote} is not closed"))),
         None => {
-            words.extend(word);
-            Ok(words)
+            error_text.extend(word);
+            Ok(error_text)
         }
     }
 }
 
-/// Parses a duration in Go's notation: numbers with units, such as `1m30s`. `common::duration` would refuse
+/// Parses a duration in Go's notation: numbers with units, such as `1m30s`. `common::parse_go_duration` would refuse
 /// `.5s`, `1.s` and `0.0001h`, which Docker accepts.
-fn duration(text: &str) -> Option<Duration> {
+fn parse_go_duration(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
     }
@@ -264,7 +264,8 @@ fn duration(text: &str) -> Option<Duration> {
         rest = &rest[unit..];
     }
     let found = Duration::try_from_secs_f64(seconds).ok().filter(|_| !text.is_empty())?;
-    (found.is_zero() || found >= SHORTEST && found <= Duration::from_secs(24 * 3600)).then_some(found)
+    (found.is_zero() || found >= MIN_HEALTH_DURATION && found <= Duration::from_secs(24 * 3600))
+        .then_some(found)
 }
 
 /// Parses a size such as `64m`. Units are powers of 1024.
@@ -277,12 +278,12 @@ fn parse_size(text: &str) -> Option<u64> {
         .filter(|bytes| (1..i64::MAX as u64).contains(bytes))
 }
 
-fn cpus(text: &str) -> Option<u32> {
+fn parse_cpus(text: &str) -> Option<u32> {
     let millis = text.parse::<f64>().ok()? * 1000.0;
     (1.0..=1_000_000.0).contains(&millis).then_some(millis as u32)
 }
 
-fn ulimit(text: &str) -> Option<(String, i64, i64)> {
+fn parse_ulimit(text: &str) -> Option<(String, i64, i64)> {
     let (name, limits) = text.split_once('=')?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
     let number = |text: &str| text.parse::<i64>().ok().filter(|limit| *limit >= -1);
@@ -292,9 +293,9 @@ fn ulimit(text: &str) -> Option<(String, i64, i64)> {
 /// Accepts a host name that can be looked up. Underscores are allowed, because names of services often have
 /// them.
 pub fn host(text: &str) -> Option<String> {
-    let fine = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.');
+    let is_valid_byte = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.');
     let first = text.bytes().next()?;
-    (text.len() <= 63 && text.bytes().all(fine) && (first.is_ascii_alphanumeric() || first == b'_'))
+    (text.len() <= 63 && text.bytes().all(is_valid_byte) && (first.is_ascii_alphanumeric() || first == b'_'))
         .then(|| text.to_owned())
 }
 
@@ -390,7 +391,7 @@ mod tests {
 
     #[test]
     fn invalid_values_are_refused_with_a_valid_example() {
-        for (text, words) in [
+        for (text, error_text) in [
             ("--health-interval often", "is not a time"),
             ("--health-interval 10", "is not a time"),
             ("--health-timeout 1us", "is not a time"),
@@ -419,7 +420,7 @@ mod tests {
             (&"x".repeat(MAX_BYTES + 1), "more than 16384"),
         ] {
             let error = parse(text).err().map(|error| error.to_string()).unwrap_or_default();
-            assert!(error.contains(words), "{text}: {error}");
+            assert!(error.contains(error_text), "{text}: {error}");
         }
     }
 

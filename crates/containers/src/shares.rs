@@ -12,15 +12,16 @@ use super::Error;
 ///
 /// # Errors
 /// [`Error::NotAllowed`] when no memory would be left.
-pub fn shares(job: Resources, named: &[Option<u64>]) -> Result<(Resources, Vec<Resources>), Error> {
-    if job.memory_mib == 0 || named.is_empty() {
-        let of = |named: &Option<u64>| Resources { memory_mib: named.map_or(0, mib), ..job };
-        return Ok((job, named.iter().map(of).collect()));
+pub fn shares(job: Resources, requested: &[Option<u64>]) -> Result<(Resources, Vec<Resources>), Error> {
+    if job.memory_mib == 0 || requested.is_empty() {
+        let to_resources =
+            |requested: &Option<u64>| Resources { memory_mib: requested.map_or(0, mib), ..job };
+        return Ok((job, requested.iter().map(to_resources).collect()));
     }
-    let taken: u64 = named.iter().flatten().map(|bytes| u64::from(mib(*bytes))).sum();
-    let unnamed = named.iter().filter(|named| named.is_none()).count() as u64;
+    let taken: u64 = requested.iter().flatten().map(|bytes| u64::from(mib(*bytes))).sum();
+    let unspecified = requested.iter().filter(|requested| requested.is_none()).count() as u64;
     let left = u64::from(job.memory_mib).saturating_sub(taken);
-    let each = left / (unnamed + 1);
+    let each = left / (unspecified + 1);
     if each == 0 {
         let why = format!(
             "its services ask for {taken} MiB with --memory, the job has {} in all, and its own container needs some of it: \
@@ -30,8 +31,9 @@ pub fn shares(job: Resources, named: &[Option<u64>]) -> Result<(Resources, Vec<R
         return Err(Error::NotAllowed { action: "share the job's memory", why });
     }
     let share = |memory: u64| Resources { memory_mib: u32::try_from(memory).unwrap_or(u32::MAX), ..job };
-    let services = named.iter().map(|named| share(named.map_or(each, |bytes| u64::from(mib(bytes)))));
-    Ok((share(left - each * unnamed), services.collect()))
+    let services =
+        requested.iter().map(|requested| share(requested.map_or(each, |bytes| u64::from(mib(bytes)))));
+    Ok((share(left - each * unspecified), services.collect()))
 }
 
 /// Whole MiB, rounded up.
@@ -43,9 +45,9 @@ fn mib(bytes: u64) -> u32 {
 mod tests {
     use super::*;
 
-    fn memory(job: u32, named: &[Option<u64>]) -> Result<(u32, Vec<u32>), Error> {
+    fn memory(job: u32, requested: &[Option<u64>]) -> Result<(u32, Vec<u32>), Error> {
         let job = Resources { cpu_millis: 500, memory_mib: job };
-        let (own, services) = shares(job, named)?;
+        let (own, services) = shares(job, requested)?;
         assert!(services.iter().chain([&own]).all(|share| share.cpu_millis == 500));
         Ok((own.memory_mib, services.into_iter().map(|share| share.memory_mib).collect()))
     }
@@ -59,8 +61,8 @@ mod tests {
         assert_eq!(memory(1000, &[m64])?, (936, vec![64]));
         assert_eq!(memory(1000, &[m64, None, m100])?, (418, vec![64, 418, 100]));
         assert_eq!(memory(0, &[m64, None])?, (0, vec![64, 0]), "without a limit of the job");
-        for named in [&[m100][..], &[m64, None]] {
-            let why = memory(65, named).err().map(|e| e.to_string()).unwrap_or_default();
+        for requested in [&[m100][..], &[m64, None]] {
+            let why = memory(65, requested).err().map(|e| e.to_string()).unwrap_or_default();
             assert!(why.contains("65 in all"), "{why}");
         }
         Ok(())

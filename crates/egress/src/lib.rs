@@ -51,10 +51,10 @@ pub async fn resolve(host: &str, port: u16, trust: Trust) -> Result<Vec<SocketAd
 
 fn check(host: &str, address: IpAddr, trust: Trust) -> Result<(), Refused> {
     let host = host.to_owned();
-    match reach(address) {
-        Reach::Never => Err(Refused::Never { host, address }),
-        Reach::Private if trust == Trust::Others => Err(Refused::Private { host, address }),
-        Reach::Private | Reach::Public => Ok(()),
+    match classify(address) {
+        AddressClass::Never => Err(Refused::Never { host, address }),
+        AddressClass::Private if trust == Trust::Others => Err(Refused::Private { host, address }),
+        AddressClass::Private | AddressClass::Public => Ok(()),
     }
 }
 
@@ -68,7 +68,7 @@ pub const METADATA_V6: [Ipv6Addr; 2] = [
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reach {
+enum AddressClass {
     Public,
     Private,
     Never,
@@ -76,17 +76,17 @@ enum Reach {
 
 /// Classifies an address by the registries of special addresses (RFC 6890) and the metadata services of
 /// clouds.
-fn reach(address: IpAddr) -> Reach {
+fn classify(address: IpAddr) -> AddressClass {
     match address {
-        IpAddr::V4(address) => reach_v4(address),
-        IpAddr::V6(address) => reach_v6(address),
+        IpAddr::V4(address) => classify_v4(address),
+        IpAddr::V6(address) => classify_v6(address),
     }
 }
 
-fn reach_v4(address: Ipv4Addr) -> Reach {
+fn classify_v4(address: Ipv4Addr) -> AddressClass {
     let [a, b, c, _] = address.octets();
     if METADATA_V4.contains(&address) || address.is_link_local() || a == 0 || a >= 224 {
-        return Reach::Never;
+        return AddressClass::Never;
     }
     let private = address.is_private()
         || address.is_loopback()
@@ -94,30 +94,30 @@ fn reach_v4(address: Ipv4Addr) -> Reach {
         || (a == 100 && (64..128).contains(&b))
         || (a, b, c) == (192, 0, 0)
         || (a == 198 && (18..20).contains(&b));
-    if private { Reach::Private } else { Reach::Public }
+    if private { AddressClass::Private } else { AddressClass::Public }
 }
 
-fn reach_v6(address: Ipv6Addr) -> Reach {
+fn classify_v6(address: Ipv6Addr) -> AddressClass {
     let [a, b, ..] = address.segments();
     // An embedded IPv4 address is classified as that address.
-    if let Some(inner) = embedded(address) {
-        return reach_v4(inner);
+    if let Some(inner) = embedded_ipv4(address) {
+        return classify_v4(inner);
     }
     if METADATA_V6.contains(&address)
         || address.is_unspecified()
         || address.is_multicast()
         || address.is_unicast_link_local()
     {
-        return Reach::Never;
+        return AddressClass::Never;
     }
     // 2000::/3 is the public range. Exclude its tunnel and documentation addresses.
     let public =
         (0x2000..0x4000).contains(&a) && a != 0x2002 && !(a == 0x2001 && (b < 0x0200 || b == 0x0db8));
-    if public { Reach::Public } else { Reach::Private }
+    if public { AddressClass::Public } else { AddressClass::Private }
 }
 
 /// The IPv4 address in `::ffff:a.b.c.d`, `::a.b.c.d` or `64:ff9b::a.b.c.d`.
-fn embedded(address: Ipv6Addr) -> Option<Ipv4Addr> {
+fn embedded_ipv4(address: Ipv6Addr) -> Option<Ipv4Addr> {
     let [a, b, c, d, e, f, g, h] = address.segments();
     let inner = Ipv4Addr::from((u32::from(g) << 16) | u32::from(h));
     let compatible = (a, b, c, d, e, f) == (0, 0, 0, 0, 0, 0) && g != 0;
@@ -133,40 +133,40 @@ mod tests {
     #[test]
     fn addresses_are_classified_in_every_notation() {
         for (address, wanted) in [
-            ("140.82.121.4", Reach::Public),
-            ("2606:50c0:8000::153", Reach::Public),
-            ("10.1.2.3", Reach::Private),
-            ("172.31.0.1", Reach::Private),
-            ("192.168.1.1", Reach::Private),
-            ("127.0.0.1", Reach::Private),
-            ("127.9.9.9", Reach::Private),
-            ("100.64.0.1", Reach::Private),
-            ("198.18.0.1", Reach::Private),
-            ("192.0.2.1", Reach::Private),
-            ("::1", Reach::Private),
-            ("fd12::1", Reach::Private),
-            ("::ffff:10.0.0.1", Reach::Private),
-            ("::7f00:1", Reach::Private),
-            ("::127.0.0.1", Reach::Private),
-            ("64:ff9b::10.0.0.1", Reach::Private),
-            ("2002:7f00:1::", Reach::Private),
-            ("2001:db8::1", Reach::Private),
-            ("169.254.169.254", Reach::Never),
-            ("::ffff:169.254.169.254", Reach::Never),
-            ("64:ff9b::a9fe:a9fe", Reach::Never),
-            ("fd00:ec2::254", Reach::Never),
-            ("fe80::1", Reach::Never),
-            ("100.100.100.200", Reach::Never),
-            ("168.63.129.16", Reach::Never),
-            ("fd20:ce::254", Reach::Never),
-            ("0.0.0.0", Reach::Never),
-            ("::", Reach::Never),
-            ("224.0.0.1", Reach::Never),
-            ("255.255.255.255", Reach::Never),
-            ("ff02::1", Reach::Never),
+            ("140.82.121.4", AddressClass::Public),
+            ("2606:50c0:8000::153", AddressClass::Public),
+            ("10.1.2.3", AddressClass::Private),
+            ("172.31.0.1", AddressClass::Private),
+            ("192.168.1.1", AddressClass::Private),
+            ("127.0.0.1", AddressClass::Private),
+            ("127.9.9.9", AddressClass::Private),
+            ("100.64.0.1", AddressClass::Private),
+            ("198.18.0.1", AddressClass::Private),
+            ("192.0.2.1", AddressClass::Private),
+            ("::1", AddressClass::Private),
+            ("fd12::1", AddressClass::Private),
+            ("::ffff:10.0.0.1", AddressClass::Private),
+            ("::7f00:1", AddressClass::Private),
+            ("::127.0.0.1", AddressClass::Private),
+            ("64:ff9b::10.0.0.1", AddressClass::Private),
+            ("2002:7f00:1::", AddressClass::Private),
+            ("2001:db8::1", AddressClass::Private),
+            ("169.254.169.254", AddressClass::Never),
+            ("::ffff:169.254.169.254", AddressClass::Never),
+            ("64:ff9b::a9fe:a9fe", AddressClass::Never),
+            ("fd00:ec2::254", AddressClass::Never),
+            ("fe80::1", AddressClass::Never),
+            ("100.100.100.200", AddressClass::Never),
+            ("168.63.129.16", AddressClass::Never),
+            ("fd20:ce::254", AddressClass::Never),
+            ("0.0.0.0", AddressClass::Never),
+            ("::", AddressClass::Never),
+            ("224.0.0.1", AddressClass::Never),
+            ("255.255.255.255", AddressClass::Never),
+            ("ff02::1", AddressClass::Never),
         ] {
             let parsed: Option<IpAddr> = address.parse().ok();
-            assert_eq!(parsed.map(reach), Some(wanted), "{address}");
+            assert_eq!(parsed.map(classify), Some(wanted), "{address}");
         }
     }
 

@@ -148,7 +148,7 @@ mod planted {
 
     const VARIABLE: &str = "TROUPE_TEST_FAULT";
     /// Interval at which a waiting actor checks for faults.
-    const LOOK: Duration = Duration::from_millis(50);
+    const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
     const POINTS: [(&str, Point); 24] = [
         ("sessions", Point::Sessions),
@@ -199,10 +199,12 @@ mod planted {
     /// Parses faults. An invalid one is an error, because a test that injects nothing proves nothing.
     pub fn parse(text: &str) -> Result<Vec<(&str, Fault)>, String> {
         let words = text.split(',').map(str::trim).filter(|word| !word.is_empty());
-        words.map(|word| Ok((word, one(word).ok_or_else(|| format!("no such fault: {word}"))?))).collect()
+        words
+            .map(|word| Ok((word, parse_fault(word).ok_or_else(|| format!("no such fault: {word}"))?)))
+            .collect()
     }
 
-    fn one(word: &str) -> Option<Fault> {
+    fn parse_fault(word: &str) -> Option<Fault> {
         let point = |name| POINTS.iter().find(|(known, _)| *known == name).map(|(_, point)| *point);
         let parts: Vec<_> = word.split(':').collect();
         Some(match parts[..] {
@@ -229,7 +231,7 @@ mod planted {
         }
     }
 
-    fn with<T>(look: impl Fn(&str, Fault) -> Option<T>) -> Option<T> {
+    fn find_fault<T>(look: impl Fn(&str, Fault) -> Option<T>) -> Option<T> {
         let text = text();
         let faults = parse(&text).unwrap_or_else(|why| abort_with(&why));
         faults.into_iter().find_map(|(word, fault)| look(word, fault))
@@ -241,12 +243,12 @@ mod planted {
     }
 
     pub fn is(bug: Bug) -> bool {
-        with(|_, fault| (fault == Fault::Bug(bug)).then_some(())).is_some()
+        find_fault(|_, fault| (fault == Fault::Bug(bug)).then_some(())).is_some()
     }
 
     /// Carries out the fault at this point. Returns how long to block.
     fn inject(here: Point) -> Option<Duration> {
-        with(|word, fault| match fault {
+        find_fault(|word, fault| match fault {
             Fault::Panic(point, times) if point == here && count(word) <= times => {
                 panic!("the test wants it: {word}")
             }
@@ -286,7 +288,7 @@ mod planted {
                 let still = || Handle::current().block_on(tokio::time::sleep(time));
                 tokio::task::block_in_place(still);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

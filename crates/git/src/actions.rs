@@ -10,12 +10,12 @@ use std::path::{Component, Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use super::checkout::{components, give, move_in};
+use super::checkout::{change_owner, components, move_into_workspace};
 use super::clone_url::Credentials;
 use super::git::Git;
 use super::mirror::{is_commit_id, is_unused, mark_as_used};
-use super::reach::Reach;
-use super::staged::{self, Commit};
+use super::remote::Remote;
+use super::staging::{self, Commit};
 use super::{CloneUrl, Error, Mirrors, Point, check_ref};
 use egress::Trust;
 
@@ -27,9 +27,9 @@ const HEAD: &str = "HEAD";
 const LINK: &str = "120000";
 /// How many symbolic links are followed from one file to the next.
 const MAX_LINKS: usize = 8;
-/// Words with which git and forges say that there is no such repository. Forges say the same of a private
-/// one, and ask for a password.
-const NO_REPOSITORY: [&str; 7] = [
+/// Error texts of git and forges for a missing repository. Forges answer the same for a private one, or ask for a
+/// password.
+const NO_REPOSITORY_MESSAGES: [&str; 7] = [
     "Repository not found",
     "/' not found",
     "repository not exported",
@@ -39,8 +39,8 @@ const NO_REPOSITORY: [&str; 7] = [
     // It has moved. Git must not follow the server to another one.
     "returned error: 30",
 ];
-/// Words with which git's server says that it does not have a commit.
-const NO_COMMIT: &str = "not our ref";
+/// The git server's error text for a missing commit.
+const NO_COMMIT_MESSAGE: &str = "not our ref";
 
 /// A repository with actions, and whether its server was named by the configuration or by a workflow file.
 #[derive(Debug, Clone)]
@@ -62,8 +62,8 @@ impl Mirrors {
         git_ref: &str,
     ) -> Result<String, Error> {
         let found = self.look_up_action(repository, git_ref, ["tags", "heads"]).await?;
-        let brought = self.bring_action(repository, &found.commit).await;
-        Ok(brought.map_err(|error| explained(error, repository, git_ref))?.1)
+        let fetched = self.ensure_action_commit(repository, &found.commit).await;
+        Ok(fetched.map_err(|error| add_context(error, repository, git_ref))?.1)
     }
 
     /// A mirror with the commit that a branch, tag or commit id names now, or that of the default branch for an
@@ -80,27 +80,27 @@ impl Mirrors {
     ) -> Result<(PathBuf, Point), Error> {
         let git_ref = if git_ref.is_empty() { HEAD } else { git_ref };
         let point = self.look_up_action(repository, git_ref, ["heads", "tags"]).await?;
-        let explained = |error| explained(error, repository, git_ref);
-        let brought = match with_history {
-            true => self.bring_history(repository, &point).await,
-            false => self.bring_action(repository, &point.commit).await,
+        let add_context = |error| add_context(error, repository, git_ref);
+        let fetched = match with_history {
+            true => self.ensure_history(repository, &point).await,
+            false => self.ensure_action_commit(repository, &point.commit).await,
         };
-        let (mirror, commit) = brought.map_err(explained)?;
+        let (mirror, commit) = fetched.map_err(add_context)?;
         if !with_history && point.git_ref.starts_with("refs/tags/") {
-            self.bring_tag(repository, &mirror, &point).await.map_err(explained)?;
+            self.ensure_tag(repository, &mirror, &point).await.map_err(add_context)?;
         }
         Ok((mirror, Point { commit, ..point }))
     }
 
     /// Fetches a tag as it was created, so that `git describe` finds it.
-    async fn bring_tag(
+    async fn ensure_tag(
         &self,
         repository: &ActionRepository,
         mirror: &Path,
         tag: &Point,
     ) -> Result<(), Error> {
         let lock = self.lock(mirror);
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         if self.resolve(mirror, &tag.git_ref).await.as_ref() == Some(&tag.commit) {
             return Ok(());
         }
@@ -108,14 +108,14 @@ impl Mirrors {
     }
 
     /// Has a mirror of its own, because the other one is shallow.
-    async fn bring_history(
+    async fn ensure_history(
         &self,
         repository: &ActionRepository,
         point: &Point,
     ) -> Result<(PathBuf, String), Error> {
         let mirror = self.action_mirror(repository).with_extension("history");
         let lock = self.lock(&mirror);
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         self.open_action(&mirror).await?;
         self.fetch(&mirror, &repository.url, &point.git_ref, &point.commit, repository.trust).await?;
         let commit = self.resolve(&mirror, &point.commit).await;
@@ -135,7 +135,7 @@ impl Mirrors {
         path: &str,
     ) -> Result<Option<Vec<u8>>, Error> {
         let parts = components(path)?;
-        let (mirror, commit) = self.bring_known(repository, commit).await?;
+        let (mirror, commit) = self.ensure_stored_commit(repository, commit).await?;
         self.read_linked(&mirror, &commit, parts).await
     }
 
@@ -150,7 +150,7 @@ impl Mirrors {
                 break;
             }
             match self.read_entry(mirror, commit, &parts.join("/")).await? {
-                Some((mode, target)) if mode == LINK => match linked(parts, &target) {
+                Some((mode, target)) if mode == LINK => match link_target(parts, &target) {
                     Some(next) => parts = next,
                     None => return Ok(None),
                 },
@@ -176,7 +176,7 @@ impl Mirrors {
         to: &Path,
         owner: Option<(u32, u32)>,
     ) -> Result<(), Error> {
-        let (mirror, commit) = self.bring_known(repository, commit).await?;
+        let (mirror, commit) = self.ensure_stored_commit(repository, commit).await?;
         // No ref has a `~`, so this is not the directory of another version.
         let mut name = to.file_name().map(OsString::from).unwrap_or_default();
         name.push("~");
@@ -197,11 +197,11 @@ impl Mirrors {
             sparse: None,
             timeout: self.fetch_timeout,
         };
-        staged::build(&wanted, &tree).await?;
+        staging::build(&wanted, &tree).await?;
         blocking("write the action's files", move || {
             safe_fs::remove_tree(&tree.join(".git"))?;
             if let Some((user, group)) = owner {
-                give(&tree, (user, group))?;
+                change_owner(&tree, (user, group))?;
                 lchown(&tree, Some(user), Some(group))?;
             }
             safe_fs::remove_tree(&to)?;
@@ -225,7 +225,8 @@ impl Mirrors {
     ) -> Result<(), Error> {
         self.extract_action(repository, commit, staging, None).await?;
         let (tree, actions, parts) = (staging.to_owned(), actions.to_owned(), components(path)?);
-        blocking("move the action's files", move || move_in(&tree, &actions, &parts, None, None)).await
+        blocking("move the action's files", move || move_into_workspace(&tree, &actions, &parts, None, None))
+            .await
     }
 
     /// Removes mirrors of actions that have not been used for a long time, except those being fetched.
@@ -236,7 +237,7 @@ impl Mirrors {
         };
         while let Some(mirror) = mirrors.next_entry().await? {
             let mirror = mirror.path();
-            let Ok(_nobody_fetches) = self.lock(&mirror).try_lock_owned() else { continue };
+            let Ok(_guard) = self.lock(&mirror).try_lock_owned() else { continue };
             let removed = tokio::task::spawn_blocking(move || match is_unused(&mirror)? {
                 true => safe_fs::remove_tree(&mirror),
                 false => Ok(()),
@@ -252,11 +253,11 @@ impl Mirrors {
             Trust::Registered => "registered",
             Trust::Others => "others",
         };
-        let given = match repository.url.credentials() {
+        let credentials_tag = match repository.url.credentials() {
             Credentials::Nobody => "",
             Credentials::Basic(..) | Credentials::Key(_) => "as given",
         };
-        let name = Sha256::digest(format!("{trust} {} {given}", repository.url.redacted()));
+        let name = Sha256::digest(format!("{trust} {} {credentials_tag}", repository.url.redacted()));
         self.root.join(ACTIONS).join(&hex::encode(name)[..40])
     }
 
@@ -283,11 +284,14 @@ impl Mirrors {
         if *repository.url.credentials() == Credentials::Nobody {
             return Ok(());
         }
-        self.ask(repository, HEAD, &[]).await.map(drop).map_err(|error| explained(error, repository, wanted))
+        self.query_ref(repository, HEAD, &[])
+            .await
+            .map(drop)
+            .map_err(|error| add_context(error, repository, wanted))
     }
 
     /// Asks the server for the commit of a ref, and for its full name. A short name is of the first of `kinds` that has it.
-    async fn ask(
+    async fn query_ref(
         &self,
         repository: &ActionRepository,
         git_ref: &str,
@@ -296,7 +300,7 @@ impl Mirrors {
         let mirror = self.action_mirror(repository);
         {
             let lock = self.lock(&mirror);
-            let _one_at_a_time = lock.lock().await;
+            let _guard = lock.lock().await;
             self.open_action(&mirror).await?;
         }
         // Without the options, servers list all refs, and forges have some for each pull request.
@@ -308,15 +312,15 @@ impl Mirrors {
         };
         // The server shows the commit of an annotated tag under the tag's name with `^{}`.
         let names: Vec<_> = names.into_iter().flat_map(|name| [format!("{name}^{{}}"), name]).collect();
-        let reach = Reach::open(&repository.url, repository.trust, &self.root, &mirror).await?;
+        let remote = Remote::open(&repository.url, repository.trust, &self.root, &mirror).await?;
         let mut args = vec!["ls-remote"];
         args.extend(options);
-        args.extend(["--end-of-options", &reach.url]);
+        args.extend(["--end-of-options", &remote.url]);
         args.extend(names.iter().map(String::as_str));
-        let said = Git::new(&mirror, self.fetch_timeout).asking(&reach).run(&args).await?;
-        let said = String::from_utf8_lossy(&said);
+        let output = Git::new(&mirror, self.fetch_timeout).with_remote(&remote).run(&args).await?;
+        let output = String::from_utf8_lossy(&output);
         // The server also lists longer names that end like this one.
-        let refs: Vec<_> = said.lines().filter_map(|line| line.split_once('\t')).collect();
+        let refs: Vec<_> = output.lines().filter_map(|line| line.split_once('\t')).collect();
         // `HEAD` is listed twice: with the branch that it stands for, and with its commit.
         let branch = refs.iter().find_map(|(id, _)| id.strip_prefix("ref: "));
         let is_of = |name: &String, (id, found): &(&str, &str)| found == name && is_commit_id(id);
@@ -335,18 +339,18 @@ impl Mirrors {
         kinds: [&str; 2],
     ) -> Result<Point, Error> {
         check_ref(git_ref)?;
-        let explained = |error| explained(error, repository, git_ref);
+        let add_context = |error| add_context(error, repository, git_ref);
         Ok(match is_commit_id(git_ref) {
             true => {
                 self.check_access(repository, git_ref).await?;
                 Point { git_ref: String::new(), commit: git_ref.to_owned() }
             }
-            false => self.ask(repository, git_ref, &kinds).await.map_err(explained)?,
+            false => self.query_ref(repository, git_ref, &kinds).await.map_err(add_context)?,
         })
     }
 
-    /// Like [`Mirrors::bring_action`], for a commit that a caller has stored.
-    async fn bring_known(
+    /// Like [`Mirrors::ensure_action_commit`], for a commit that a caller has stored.
+    async fn ensure_stored_commit(
         &self,
         repository: &ActionRepository,
         commit: &str,
@@ -355,19 +359,21 @@ impl Mirrors {
             return Err(Error::BadRef { found: commit.chars().take(80).collect() });
         }
         self.check_access(repository, commit).await?;
-        self.bring_action(repository, commit).await.map_err(|error| explained(error, repository, commit))
+        self.ensure_action_commit(repository, commit)
+            .await
+            .map_err(|error| add_context(error, repository, commit))
     }
 
     /// Makes sure that the mirror has the commit. Returns the mirror and the commit. An annotated tag's own
     /// id also leads to its commit.
-    async fn bring_action(
+    async fn ensure_action_commit(
         &self,
         repository: &ActionRepository,
         id: &str,
     ) -> Result<(PathBuf, String), Error> {
         let mirror = self.action_mirror(repository);
         let lock = self.lock(&mirror);
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         self.open_action(&mirror).await?;
         if let Some(commit) = self.resolve(&mirror, id).await {
             return Ok((mirror, commit));
@@ -387,19 +393,20 @@ impl Mirrors {
         from: &str,
         to: &str,
     ) -> Result<(), Error> {
-        let reach = Reach::open(&repository.url, repository.trust, &self.root, mirror).await?;
-        let git = Git::new(mirror, self.fetch_timeout).asking(&reach);
+        let remote = Remote::open(&repository.url, repository.trust, &self.root, mirror).await?;
+        let git = Git::new(mirror, self.fetch_timeout).with_remote(&remote);
         let fetch = |how: &[&str], what: &[&str]| {
             let mut args = vec!["fetch", "--quiet", "--no-tags", "--no-recurse-submodules"];
             args.extend(how);
-            args.extend(["--end-of-options", &reach.url]);
+            args.extend(["--end-of-options", &remote.url]);
             args.extend(what);
             args.into_iter().map(str::to_owned).collect::<Vec<String>>()
         };
         let alone = git.run(&fetch(&["--depth=1"], &[&format!("+{from}:{to}")])).await;
         match alone {
             Err(Error::Failed { stderr, .. })
-                if !says(&stderr, &[NO_COMMIT]) && !says(&stderr, &NO_REPOSITORY) =>
+                if !contains_any(&stderr, &[NO_COMMIT_MESSAGE])
+                    && !contains_any(&stderr, &NO_REPOSITORY_MESSAGES) =>
             {
                 tracing::debug!(stderr, "cannot fetch an action's commit alone");
             }
@@ -419,7 +426,7 @@ async fn blocking(action: &str, work: impl FnOnce() -> io::Result<()> + Send + '
 }
 
 /// The path that a symbolic link at `from` leads to. None if that is outside of the repository.
-fn linked(from: Vec<String>, target: &[u8]) -> Option<Vec<String>> {
+fn link_target(from: Vec<String>, target: &[u8]) -> Option<Vec<String>> {
     let mut parts = from;
     parts.pop();
     for part in Path::new(std::str::from_utf8(target).ok()?).components() {
@@ -433,7 +440,7 @@ fn linked(from: Vec<String>, target: &[u8]) -> Option<Vec<String>> {
     Some(parts)
 }
 
-fn says(stderr: &str, words: &[&str]) -> bool {
+fn contains_any(stderr: &str, words: &[&str]) -> bool {
     words.iter().any(|words| stderr.contains(words))
 }
 
@@ -442,11 +449,13 @@ fn missing(repository: &ActionRepository, wanted: &str) -> Error {
 }
 
 /// Adds the repository and ref to an error, and recognises a missing one, for which trying again is no use.
-fn explained(error: Error, repository: &ActionRepository, git_ref: &str) -> Error {
+fn add_context(error: Error, repository: &ActionRepository, git_ref: &str) -> Error {
     let named = |action: String| format!("{action} for {git_ref} of {}", repository.url);
     match error {
-        Error::Failed { stderr, .. } if says(&stderr, &[NO_COMMIT]) => missing(repository, git_ref),
-        Error::Failed { stderr, .. } if says(&stderr, &NO_REPOSITORY) => {
+        Error::Failed { stderr, .. } if contains_any(&stderr, &[NO_COMMIT_MESSAGE]) => {
+            missing(repository, git_ref)
+        }
+        Error::Failed { stderr, .. } if contains_any(&stderr, &NO_REPOSITORY_MESSAGES) => {
             missing(repository, "a repository that may be read (it may have another name, or be private)")
         }
         Error::Failed { action, stderr } => Error::Failed { action: named(action), stderr },

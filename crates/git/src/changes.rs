@@ -37,9 +37,9 @@ impl Mirrors {
         };
         let from = match known {
             Some(before) => before,
-            None => self.origin_of(&dir, repo, after).await?,
+            None => self.comparison_base(&dir, repo, after).await?,
         };
-        self.differing(&dir, &from, after).await
+        self.diff_paths(&dir, &from, after).await
     }
 
     /// Paths that a pull request changes: the changes of its head since it left the base, as in GitHub's
@@ -63,14 +63,14 @@ impl Mirrors {
             let Some(base) = self.resolve(&dir, base).await else { continue };
             let from = self.merge_base(&dir, &base, head).await.unwrap_or(base);
             if from != head {
-                return self.differing(&dir, &from, head).await.map(Some);
+                return self.diff_paths(&dir, &from, head).await.map(Some);
             }
         }
         Ok(None)
     }
 
     /// The commit or tree to compare with when the state before a push is unknown.
-    async fn origin_of(&self, dir: &Path, repo: RepoId, commit: &str) -> Result<String, Error> {
+    async fn comparison_base(&self, dir: &Path, repo: RepoId, commit: &str) -> Result<String, Error> {
         let default = self.default_branch(repo).await?;
         if let Some(left) = self.merge_base(dir, &default, commit).await
             && self.resolve(dir, commit).await.as_ref() != Some(&left)
@@ -89,11 +89,11 @@ impl Mirrors {
         Some(String::from_utf8_lossy(&found).trim().to_owned()).filter(|id| !id.is_empty())
     }
 
-    async fn differing(&self, dir: &Path, from: &str, to: &str) -> Result<Vec<String>, Error> {
+    async fn diff_paths(&self, dir: &Path, from: &str, to: &str) -> Result<Vec<String>, Error> {
         let git = Git::new(dir, self.fetch_timeout);
         // List a renamed file as one deleted and one added, because a filter may match either path.
         let args = ["diff-tree", "-r", "-z", "--name-only", "--no-renames", "--end-of-options", from, to];
-        let listed = git.beginning(&args, MAX_BYTES).await?;
+        let listed = git.run_truncated(&args, MAX_BYTES).await?;
         // A path that was cut off has no NUL at its end.
         let whole = listed.iter().rposition(|byte| *byte == 0).map_or(&[][..], |end| &listed[..end]);
         let paths = whole.split(|byte| *byte == 0).filter(|path| !path.is_empty());

@@ -16,8 +16,8 @@ use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, chownat, fchown, openat, renam
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::lfs::{self, LargeFiles};
-use super::nested::Submodules;
-use super::staged::{self, Commit, Sparse};
+use super::staging::{self, Commit, Sparse};
+use super::submodule_checkout::Submodules;
 use super::{Error, overlay};
 
 #[derive(Debug, Clone)]
@@ -79,7 +79,7 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
     made.await
         .unwrap_or_else(|join| Err(io::Error::other(join)))
         .map_err(io("make the staging directory"))?;
-    let said = wanted.stage(&tree).await?;
+    let output = wanted.stage(&tree).await?;
     let earlier = match &wanted.over {
         Some(commit) => Some(overlay::tracked(&wanted.mirror, commit, wanted.timeout).await?),
         None => None,
@@ -89,13 +89,13 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
     let moved = tokio::task::spawn_blocking(move || {
         let _writing = writing;
         if let Some(owner) = owner {
-            give(&tree, owner)?;
+            change_owner(&tree, owner)?;
         }
-        move_in(&tree, &workspace, &parts, owner, earlier.as_deref())?;
+        move_into_workspace(&tree, &workspace, &parts, owner, earlier.as_deref())?;
         safe_fs::remove_tree(&staging)
     });
     match moved.await {
-        Ok(Ok(())) => Ok(said),
+        Ok(Ok(())) => Ok(output),
         Ok(Err(source)) if is_symlink_error(&source) => Err(Error::BadPath { found: wanted.path }),
         Ok(Err(source)) => Err(Error::Io { action: "move the tree into the workspace".to_owned(), source }),
         Err(join) => Err(Error::Io { action: "move the tree".to_owned(), source: io::Error::other(join) }),
@@ -115,17 +115,17 @@ impl Checkout {
             sparse: self.sparse.as_ref(),
             timeout: self.timeout,
         };
-        staged::build(&commit, tree).await?;
-        let mut said = Vec::new();
+        staging::build(&commit, tree).await?;
+        let mut output = Vec::new();
         if let Some(submodules) = &self.submodules {
-            submodules.fill(tree, &commit, &mut said).await?;
+            submodules.fill(tree, &commit, &mut output).await?;
         }
         if let Some(from) = &self.large_files {
-            said.push(lfs::fill(tree, &self.mirror, &self.commit, from, self.timeout).await?);
+            output.push(lfs::fill(tree, &self.mirror, &self.commit, from, self.timeout).await?);
         }
         match &self.objects_seen_at {
-            Some(objects) => staged::share(tree, objects).await?,
-            None => staged::own(tree, self.timeout).await?,
+            Some(objects) => staging::share(tree, objects).await?,
+            None => staging::own(tree, self.timeout).await?,
         }
         if !self.config.is_empty() {
             let config = tree.join(".git/config");
@@ -134,7 +134,7 @@ impl Checkout {
             let io = |source| Error::Io { action: "configure the checkout".to_owned(), source };
             tokio::fs::write(&config, added.map_err(io)?).await.map_err(io)?;
         }
-        Ok(said)
+        Ok(output)
     }
 }
 
@@ -161,7 +161,7 @@ fn is_symlink_error(error: &io::Error) -> bool {
 
 /// Changes the owner of everything in `directory`, without following symbolic links. No container sees the
 /// directory yet, but its content and depth come from the repository and are not trusted.
-pub(super) fn give(directory: &Path, (user, group): (u32, u32)) -> io::Result<()> {
+pub(super) fn change_owner(directory: &Path, (user, group): (u32, u32)) -> io::Result<()> {
     let (user, group) = (Some(Uid::from_raw(user)), Some(Gid::from_raw(group)));
     let root = safe_fs::open_root(directory)?;
     let given = safe_fs::walk(root.as_fd(), |entry| {
@@ -177,14 +177,14 @@ pub(super) fn give(directory: &Path, (user, group): (u32, u32)) -> io::Result<()
 
 /// Moves the content of `tree` to `workspace/parts`, replacing what is there, or only the `earlier` files. The
 /// directories on that path get the same owner, because git refuses to work in directories of another user.
-pub(super) fn move_in(
+pub(super) fn move_into_workspace(
     tree: &Path,
     workspace: &Path,
     parts: &[String],
     owner: Option<(u32, u32)>,
     earlier: Option<&[PathBuf]>,
 ) -> io::Result<()> {
-    let give = |directory: &OwnedFd| match owner {
+    let change_owner = |directory: &OwnedFd| match owner {
         Some((user, group)) => fchown(directory, Some(Uid::from_raw(user)), Some(Gid::from_raw(group))),
         None => Ok(()),
     };
@@ -196,11 +196,11 @@ pub(super) fn move_in(
             Err(error) => return Err(error.into()),
         }
         target = openat(&target, part.as_str(), flags, Mode::empty())?;
-        give(&target)?;
+        change_owner(&target)?;
     }
-    give(&target)?;
+    change_owner(&target)?;
     if let Some(earlier) = earlier {
-        return overlay::lay_over(tree, target.as_fd(), earlier);
+        return overlay::overlay_tree(tree, target.as_fd(), earlier);
     }
     // Use the open descriptor, so that a directory that is swapped for a symbolic link is not followed.
     let target_path = PathBuf::from(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&target)));
@@ -238,7 +238,7 @@ mod tests {
         fs::write(deep.join("file"), "")?;
         fs::write(&outside, "")?;
         std::os::unix::fs::symlink(&outside, tree.join("link"))?;
-        give(&tree, (12345, 54321))?;
+        change_owner(&tree, (12345, 54321))?;
         for given in [tree.join("d"), deep.join("file"), tree.join("link")] {
             let found = fs::symlink_metadata(&given)?;
             assert_eq!((found.uid(), found.gid()), (12345, 54321), "{}", given.display());
@@ -258,11 +258,11 @@ mod tests {
         fs::write(tree.join("file"), "new")?;
         fs::write(outside.join("kept"), "old")?;
         std::os::unix::fs::symlink(&outside, workspace.join("sub"))?;
-        let refused = move_in(&tree, &workspace, &["sub".to_owned()], None, None).unwrap_err();
+        let refused = move_into_workspace(&tree, &workspace, &["sub".to_owned()], None, None).unwrap_err();
         assert!(is_symlink_error(&refused), "{refused}");
         assert_eq!(fs::read_to_string(outside.join("kept"))?, "old");
         // A symbolic link in the replaced directory is deleted, not followed.
-        move_in(&tree, &workspace, &[], None, None)?;
+        move_into_workspace(&tree, &workspace, &[], None, None)?;
         assert_eq!(fs::read_to_string(workspace.join("file"))?, "new");
         assert!(!workspace.join("sub").exists() && outside.join("kept").exists());
         Ok(())

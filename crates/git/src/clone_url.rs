@@ -30,7 +30,7 @@ pub enum Credentials {
 impl Credentials {
     /// Removes the password from a server's message, in case the server echoed it: as plain text or as sent
     /// in the header.
-    pub(super) fn left_out_of(&self, words: &str) -> String {
+    pub(super) fn redact(&self, words: &str) -> String {
         match self {
             Self::Basic(user, password) if !password.is_empty() => {
                 let sent = STANDARD.encode(format!("{user}:{password}"));
@@ -214,7 +214,7 @@ impl CloneUrl {
     /// The URL that a submodule of this repository is fetched from, if `text` is one that `.gitmodules` could have.
     #[must_use]
     pub fn submodule(&self, text: &str) -> Option<Self> {
-        Some(self.join(text).ok()?.asked_as(self))
+        Some(self.join(text).ok()?.with_scheme_of(self))
     }
 
     /// Resolves a URL that may be relative to this one. The error is for people, and has no credentials.
@@ -229,7 +229,7 @@ impl CloneUrl {
     }
 
     /// Changes an SSH URL to HTTP if `other` is an HTTP URL of the same server.
-    pub(super) fn asked_as(self, other: &Self) -> Self {
+    pub(super) fn with_scheme_of(self, other: &Self) -> Self {
         let same = self.url.scheme() == "ssh" && other.is_http() && self.host() == other.host();
         if !same || self.port() != 22 {
             return self;
@@ -244,7 +244,7 @@ impl CloneUrl {
     }
 
     /// The same URL without credentials.
-    pub(super) fn with_nothing(self) -> Self {
+    pub(super) fn without_credentials(self) -> Self {
         Self { credentials: Credentials::Nobody, ..self }
     }
 
@@ -260,9 +260,9 @@ impl CloneUrl {
     }
 
     /// Whether one of these [patterns](names) matches [`CloneUrl::repository`].
-    pub(super) fn is_among(&self, patterns: &[String]) -> bool {
+    pub(super) fn matches_any(&self, patterns: &[String]) -> bool {
         let name = self.repository();
-        // Some servers find a way up in such a path, so its beginning says nothing.
+        // Some servers resolve such a path to a parent directory, so a prefix match would be unsafe.
         let is_plain = !name.contains(['%', '\\', ';']);
         patterns.iter().any(|one| one == names::ANY || *one == name || is_plain && names::matches(one, &name))
     }
@@ -335,10 +335,10 @@ mod tests {
     #[test]
     fn plain_and_encoded_credentials_are_masked_in_server_messages() {
         let basic = Credentials::Basic("ann".to_owned(), "s3cret".to_owned());
-        let said = "no s3cret, nor Basic YW5uOnMzY3JldA==";
-        assert_eq!(basic.left_out_of(said), "no ***, nor Basic ***");
-        assert_eq!(Credentials::Basic("ann".to_owned(), String::new()).left_out_of(said), said);
-        assert_eq!(Credentials::Nobody.left_out_of(said), said);
+        let output = "no s3cret, nor Basic YW5uOnMzY3JldA==";
+        assert_eq!(basic.redact(output), "no ***, nor Basic ***");
+        assert_eq!(Credentials::Basic("ann".to_owned(), String::new()).redact(output), output);
+        assert_eq!(Credentials::Nobody.redact(output), output);
     }
 
     #[test]

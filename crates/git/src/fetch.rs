@@ -7,7 +7,7 @@ use std::time::Instant;
 use egress::Trust;
 
 use super::git::Git;
-use super::reach::Reach;
+use super::remote::Remote;
 use super::{CloneUrl, Error, Mirrors, check_ref, is_commit_id};
 
 impl Mirrors {
@@ -21,9 +21,9 @@ impl Mirrors {
         trust: Trust,
     ) -> Result<(), Error> {
         let begun = Instant::now();
-        let reach = Reach::open(from, trust, &self.root, dir).await?;
-        let url = reach.url.clone();
-        let git = Git::new(dir, self.fetch_timeout).asking(&reach);
+        let remote = Remote::open(from, trust, &self.root, dir).await?;
+        let url = remote.url.clone();
+        let git = Git::new(dir, self.fetch_timeout).with_remote(&remote);
         let all = ["+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"];
         let args = [
             "fetch",
@@ -42,34 +42,34 @@ impl Mirrors {
         // For example the head of a pull request, which is on no branch here.
         let elsewhere = ["refs/heads/", "refs/tags/"].iter().all(|known| !git_ref.starts_with(known));
         if git_ref.starts_with("refs/") && elsewhere {
-            self.fetch_beside(dir, from, trust, &format!("+{git_ref}:{git_ref}")).await?;
+            self.fetch_refspec(dir, from, trust, &format!("+{git_ref}:{git_ref}")).await?;
         }
         // A forced push may have moved the branch since the event. Ask for the commit by its id.
         if is_commit_id(commit) && self.resolve(dir, commit).await.is_none() {
-            self.fetch_beside(dir, from, trust, &format!("{commit}:refs/troupe/{commit}")).await?;
+            self.fetch_refspec(dir, from, trust, &format!("{commit}:refs/troupe/{commit}")).await?;
         }
         Ok(())
     }
 
     /// Fetches a commit or ref outside of branches and tags. The server need not have it.
-    pub(super) async fn fetch_beside(
+    pub(super) async fn fetch_refspec(
         &self,
         dir: &Path,
         url: &CloneUrl,
         trust: Trust,
         refspec: &str,
     ) -> Result<(), Error> {
-        let reach = Reach::open(url, trust, &self.root, dir).await?;
+        let remote = Remote::open(url, trust, &self.root, dir).await?;
         let args = [
             "fetch",
             "--quiet",
             "--no-tags",
             "--no-recurse-submodules",
             "--end-of-options",
-            &reach.url,
+            &remote.url,
             refspec,
         ];
-        if let Err(error) = Git::new(dir, self.fetch_timeout).asking(&reach).run(&args).await {
+        if let Err(error) = Git::new(dir, self.fetch_timeout).with_remote(&remote).run(&args).await {
             tracing::debug!(%error, "cannot fetch a commit or ref outside of branches and tags");
         }
         Ok(())
@@ -77,9 +77,9 @@ impl Mirrors {
 
     /// Points the mirror's `HEAD` to the server's default branch. Keeps it if the server does not name one.
     async fn follow_head(&self, dir: &Path, git: &Git<'_>, url: &str) -> Result<(), Error> {
-        let said = git.run(&["ls-remote", "--symref", "--end-of-options", url, "HEAD"]).await?;
-        let said = String::from_utf8_lossy(&said);
-        let head = said.lines().find_map(|line| line.strip_prefix("ref: ")?.strip_suffix("\tHEAD"));
+        let output = git.run(&["ls-remote", "--symref", "--end-of-options", url, "HEAD"]).await?;
+        let output = String::from_utf8_lossy(&output);
+        let head = output.lines().find_map(|line| line.strip_prefix("ref: ")?.strip_suffix("\tHEAD"));
         if let Some(head) = head.filter(|head| head.starts_with("refs/heads/") && check_ref(head).is_ok()) {
             Git::new(dir, self.fetch_timeout).run(&["symbolic-ref", "HEAD", head]).await?;
         }

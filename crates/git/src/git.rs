@@ -11,17 +11,17 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 
-use super::reach::Reach;
+use super::remote::Remote;
 
 /// Limit for git's standard output. Commits and workflow files are smaller.
 const MAX_OUTPUT_BYTES: usize = 16 * 1024 * 1024;
 /// How much of the end of git's error output is kept.
 const KEPT_ERROR_BYTES: usize = 16 * 1024;
 /// A fetch is given up when the server sends less than a byte a second for this many seconds.
-const SILENCE_SECONDS: u32 = 120;
+const STALL_SECONDS: u32 = 120;
 
 /// Faults in objects that do not prevent a fetch. From `git help fsck`, section "FSCK MESSAGES".
-const HARMLESS: [&str; 16] = [
+const IGNORED_FSCK_ERRORS: [&str; 16] = [
     "badDate",
     "badDateOverflow",
     "badEmail",
@@ -98,17 +98,17 @@ pub enum Error {
 pub(super) struct Git<'a> {
     dir: &'a Path,
     deadline: Duration,
-    reach: Option<&'a Reach>,
+    remote: Option<&'a Remote>,
 }
 
 impl<'a> Git<'a> {
     pub(super) fn new(dir: &'a Path, deadline: Duration) -> Self {
-        Self { dir, deadline, reach: None }
+        Self { dir, deadline, remote: None }
     }
 
     /// Allows git to contact this server with its credentials.
-    pub(super) fn asking(mut self, reach: &'a Reach) -> Self {
-        self.reach = Some(reach);
+    pub(super) fn with_remote(mut self, remote: &'a Remote) -> Self {
+        self.remote = Some(remote);
         self
     }
 
@@ -123,26 +123,32 @@ impl<'a> Git<'a> {
     }
 
     async fn run_to<S: AsRef<OsStr>>(&self, args: &[S], codes: &[i32]) -> Result<(bool, Vec<u8>), Error> {
-        let action = action_of(args);
-        let ended = tokio::time::timeout(self.deadline, end(&mut self.command(args), &action)).await;
+        let action = subcommand(args);
+        let ended = tokio::time::timeout(self.deadline, run_to_end(&mut self.command(args), &action)).await;
         let (status, stdout, stderr) = ended
             .map_err(|_| Error::TimedOut { action: action.clone(), seconds: self.deadline.as_secs() })??;
         if status.code().is_some_and(|code| codes.contains(&code)) {
             return Ok((status.success(), stdout));
         }
-        Err(Error::Failed { action, stderr: self.readable(&stderr) })
+        Err(Error::Failed { action, stderr: self.redacted_stderr(&stderr) })
     }
 
-    /// Runs `git ARGS` and returns at most the first `most` bytes of its output. git is killed when it has
+    /// Runs `git ARGS` and returns at most the first `max_bytes` bytes of its output. git is killed when it has
     /// written that much.
-    pub(super) async fn beginning<S: AsRef<OsStr>>(&self, args: &[S], most: u64) -> Result<Vec<u8>, Error> {
-        let action = action_of(args);
-        let read = tokio::time::timeout(self.deadline, begin(&mut self.command(args), &action, most)).await;
+    pub(super) async fn run_truncated<S: AsRef<OsStr>>(
+        &self,
+        args: &[S],
+        max_bytes: u64,
+    ) -> Result<Vec<u8>, Error> {
+        let action = subcommand(args);
+        let read =
+            tokio::time::timeout(self.deadline, run_until_limit(&mut self.command(args), &action, max_bytes))
+                .await;
         let (status, bytes, stderr) =
             read.map_err(|_| Error::TimedOut { action: action.clone(), seconds: self.deadline.as_secs() })??;
         match status {
             Some(status) if !status.success() => {
-                Err(Error::Failed { action, stderr: self.readable(&stderr) })
+                Err(Error::Failed { action, stderr: self.redacted_stderr(&stderr) })
             }
             _ => Ok(bytes),
         }
@@ -175,7 +181,7 @@ impl<'a> Git<'a> {
             // one's name.
             ("http.followRedirects", "false".to_owned()),
             ("http.lowSpeedLimit", "1".to_owned()),
-            ("http.lowSpeedTime", SILENCE_SECONDS.to_string()),
+            ("http.lowSpeedTime", STALL_SECONDS.to_string()),
             ("submodule.recurse", "false".to_owned()),
             ("transfer.fsckObjects", "true".to_owned()),
             ("advice.detachedHead", "false".to_owned()),
@@ -184,9 +190,9 @@ impl<'a> Git<'a> {
         ];
         // Old history has such dates, names and file modes, and git accepts them everywhere except in a fetch
         // with fsck.
-        let harmless = HARMLESS.iter().map(|id| (format!("fetch.fsck.{id}"), "ignore".to_owned()));
+        let harmless = IGNORED_FSCK_ERRORS.iter().map(|id| (format!("fetch.fsck.{id}"), "ignore".to_owned()));
         let (more_config, more_env) =
-            self.reach.map(|reach| (reach.config.clone(), reach.env.clone())).unwrap_or_default();
+            self.remote.map(|remote| (remote.config.clone(), remote.env.clone())).unwrap_or_default();
         let mut env: Vec<(String, String)> = [
             (
                 "PATH",
@@ -198,7 +204,7 @@ impl<'a> Git<'a> {
             ("GIT_CONFIG_GLOBAL", "/dev/null"),
             ("GIT_TERMINAL_PROMPT", "0"),
             ("GIT_ALLOW_PROTOCOL", "https:http:ssh:git"),
-            // Disables ssh by default. `Reach` sets a command with a checked address and a key.
+            // Disables ssh by default. `Remote` sets a command with a checked address and a key.
             ("GIT_SSH_COMMAND", "false"),
             ("GIT_OPTIONAL_LOCKS", "0"),
         ]
@@ -220,25 +226,25 @@ impl<'a> Git<'a> {
     }
 
     /// The last 2,000 characters of git's error output, without the password in case the server echoed it.
-    fn readable(&self, stderr: &[u8]) -> String {
+    fn redacted_stderr(&self, stderr: &[u8]) -> String {
         let mut text = String::from_utf8_lossy(stderr).trim().to_owned();
-        if let Some(reach) = self.reach {
-            text = reach.credentials.left_out_of(&text);
+        if let Some(remote) = self.remote {
+            text = remote.credentials.redact(&text);
         }
         let skip = text.chars().count().saturating_sub(2000);
         text.chars().skip(skip).collect()
     }
 }
 
-fn action_of<S: AsRef<OsStr>>(args: &[S]) -> String {
+fn subcommand<S: AsRef<OsStr>>(args: &[S]) -> String {
     args.first().map(|a| a.as_ref().to_string_lossy().into_owned()).unwrap_or_default()
 }
 
 /// git and the processes that it started, such as the one that talks to the server. Dropping this kills them
 /// all.
-struct Group(Child);
+struct ProcessGroup(Child);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // `id()` is None once git has been waited for: its process id may belong to another process by now.
         let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id as i32)) else { return };
@@ -249,38 +255,38 @@ impl Drop for Group {
 }
 
 /// Runs the command to its end. Returns its exit status, its output, and the end of its error output.
-async fn end(command: &mut Command, action: &str) -> Result<(ExitStatus, Vec<u8>, Vec<u8>), Error> {
+async fn run_to_end(command: &mut Command, action: &str) -> Result<(ExitStatus, Vec<u8>, Vec<u8>), Error> {
     let io = |source| Error::Io { action: action.to_owned(), source };
-    let mut group = Group(command.spawn().map_err(io)?);
+    let mut group = ProcessGroup(command.spawn().map_err(io)?);
     let (stdout, stderr) = (group.0.stdout.take(), group.0.stderr.take());
     // Read both outputs to their ends before waiting for git. A child that keeps them open is in the process
     // group and is killed with it.
-    let (stdout, stderr) = tokio::try_join!(whole(stdout, action), last(stderr, action))?;
+    let (stdout, stderr) = tokio::try_join!(read_all(stdout, action), read_tail(stderr, action))?;
     Ok((group.0.wait().await.map_err(io)?, stdout, stderr))
 }
 
-/// Runs the command until it has written `most` bytes or ends. Returns the exit status if it ended, and the
+/// Runs the command until it has written `max_bytes` bytes or ends. Returns the exit status if it ended, and the
 /// start of its output.
-async fn begin(
+async fn run_until_limit(
     command: &mut Command,
     action: &str,
-    most: u64,
+    max_bytes: u64,
 ) -> Result<(Option<ExitStatus>, Vec<u8>, Vec<u8>), Error> {
     let io = |source| Error::Io { action: action.to_owned(), source };
-    let mut group = Group(command.spawn().map_err(io)?);
+    let mut group = ProcessGroup(command.spawn().map_err(io)?);
     let (stdout, stderr) = (group.0.stdout.take(), group.0.stderr.take());
     let mut bytes = Vec::new();
     if let Some(stdout) = stdout {
-        stdout.take(most).read_to_end(&mut bytes).await.map_err(io)?;
+        stdout.take(max_bytes).read_to_end(&mut bytes).await.map_err(io)?;
     }
-    if bytes.len() as u64 >= most {
+    if bytes.len() as u64 >= max_bytes {
         return Ok((None, bytes, Vec::new()));
     }
-    let stderr = last(stderr, action).await?;
+    let stderr = read_tail(stderr, action).await?;
     Ok((Some(group.0.wait().await.map_err(io)?), bytes, stderr))
 }
 
-async fn whole(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<Vec<u8>, Error> {
+async fn read_all(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     if let Some(from) = from {
         let read = from.take(MAX_OUTPUT_BYTES as u64 + 1).read_to_end(&mut bytes).await;
@@ -292,7 +298,7 @@ async fn whole(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<Vec
     Ok(bytes)
 }
 
-async fn last(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<Vec<u8>, Error> {
+async fn read_tail(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<Vec<u8>, Error> {
     let (mut kept, mut buffer) = (Vec::new(), vec![0; KEPT_ERROR_BYTES]);
     let Some(mut from) = from else { return Ok(kept) };
     loop {
@@ -381,7 +387,7 @@ mod tests {
         let long = format!("{}the end", "x".repeat(2 * KEPT_ERROR_BYTES));
         let error = git.run(&["rev-parse", "--verify", &long]).await.unwrap_err();
         assert!(matches!(&error, Error::Failed { stderr, .. } if stderr.chars().count() <= 2000), "{error}");
-        let kept = last(Some(long.as_bytes()), "x").await?;
+        let kept = read_tail(Some(long.as_bytes()), "x").await?;
         assert!(kept.len() == KEPT_ERROR_BYTES && kept.ends_with(b"the end"));
         Ok(())
     }

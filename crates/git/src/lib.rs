@@ -11,17 +11,17 @@ mod actions;
 mod changes;
 mod checkout;
 mod clone_url;
-mod configured;
+mod config_file;
 mod fetch;
 mod git;
 mod lfs;
 mod merge;
 mod mirror;
-mod nested;
 mod overlay;
-mod reach;
 mod refs;
-mod staged;
+mod remote;
+mod staging;
+mod submodule_checkout;
 mod submodules;
 
 pub use actions::ActionRepository;
@@ -34,8 +34,8 @@ pub use merge::Merged;
 pub use mirror::{
     MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, MAX_WORKFLOWS_BYTES, Mirrors, Point, Source, is_commit_id,
 };
-pub use nested::Submodules;
-pub use staged::Sparse;
+pub use staging::Sparse;
+pub use submodule_checkout::Submodules;
 
 /// Checks a ref, branch, tag or commit given by a person: 1 to 255 characters, no leading `-`, no `..`, no
 /// `@{`, and none of the characters that git forbids.
@@ -54,17 +54,17 @@ pub fn check_ref(git_ref: &str) -> Result<(), Error> {
 }
 
 /// The start of a path from a commit, escaped for messages, because nobody has checked it.
-fn beginning_of(path: &str) -> String {
+fn quote_path(path: &str) -> String {
     path.chars().take(80).flat_map(char::escape_debug).collect()
 }
 
 /// Removes the files of a directory that have not been changed for this long. Keeps its subdirectories.
-fn remove_old_files(directory: &Path, older: Duration) -> io::Result<()> {
+fn remove_old_files(directory: &Path, max_age: Duration) -> io::Result<()> {
     let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
-    let too_old = SystemTime::now().checked_sub(older);
+    let too_old = SystemTime::now().checked_sub(max_age);
     for entry in entries {
         let entry = entry?;
         let found = match entry.metadata() {

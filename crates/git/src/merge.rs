@@ -10,10 +10,10 @@ use egress::Trust;
 
 use super::git::Git;
 use super::mirror::is_commit_id;
-use super::{Error, Mirrors, Source, beginning_of, check_ref};
+use super::{Error, Mirrors, Source, check_ref, quote_path};
 
 /// Conflicting paths that are named.
-const MAX_NAMED: usize = 10;
+const MAX_LISTED_CONFLICTS: usize = 10;
 /// For the commit that a forge has made. The cluster stores it with the run.
 const MAX_OBJECT_BYTES: usize = 8 * 1024;
 const AUTHOR: &str = "Troupe <troupe@troupe.invalid>";
@@ -45,14 +45,14 @@ impl Mirrors {
         if tip == head {
             return Ok(Merged::Same);
         }
-        if let Some(merge) = self.merge_of_forge(base, &tip, head, git_ref).await? {
+        if let Some(merge) = self.forge_merge(base, &tip, head, git_ref).await? {
             return Ok(Merged::Clean(merge));
         }
         let tree = match self.merged_tree(&dir, &tip, head).await? {
             Ok(tree) => tree,
             Err(why) => return Ok(Merged::Conflict(why)),
         };
-        let time = self.time_of(&dir, &tip).await?.max(self.time_of(&dir, head).await?);
+        let time = self.commit_time(&dir, &tip).await?.max(self.commit_time(&dir, head).await?);
         let object = format!(
             "tree {tree}\nparent {tip}\nparent {head}\nauthor {AUTHOR} {time} +0000\n\
              committer {AUTHOR} {time} +0000\n\nMerge {head} into {tip}\n"
@@ -97,7 +97,7 @@ impl Mirrors {
     }
 
     /// A forge merges some time after its webhook, so its commit may be about an older head or base.
-    async fn merge_of_forge(
+    async fn forge_merge(
         &self,
         base: &Source,
         tip: &str,
@@ -106,8 +106,8 @@ impl Mirrors {
     ) -> Result<Option<Merge>, Error> {
         let dir = self.dir(base.repo);
         let lock = self.lock(&dir);
-        let _one_at_a_time = lock.lock().await;
-        self.fetch_beside(&dir, &base.url, Trust::Registered, &format!("+{git_ref}:{git_ref}")).await?;
+        let _guard = lock.lock().await;
+        self.fetch_refspec(&dir, &base.url, Trust::Registered, &format!("+{git_ref}:{git_ref}")).await?;
         let Some(commit) = self.resolve(&dir, git_ref).await else { return Ok(None) };
         let object = Git::new(&dir, self.fetch_timeout).run(&["cat-file", "commit", &commit]).await?;
         let object = String::from_utf8(object)
@@ -122,7 +122,7 @@ impl Mirrors {
             return Ok(Err("they have no commit in common".to_owned()));
         }
         let args = ["merge-tree", "--write-tree", "--name-only", "--no-messages", "-z", base, head];
-        let (is_clean, said) = match Git::new(dir, self.fetch_timeout).answer(&args).await {
+        let (is_clean, output) = match Git::new(dir, self.fetch_timeout).answer(&args).await {
             Err(Error::Failed { stderr, .. }) if stderr.contains("usage: git merge-tree") => {
                 let why =
                     "this node has a git before 2.38; install a newer one, or set `--build-merge false`";
@@ -130,13 +130,13 @@ impl Mirrors {
             }
             answer => answer?,
         };
-        let said = String::from_utf8_lossy(&said);
-        let mut parts = said.split('\0').filter(|part| !part.is_empty());
+        let output = String::from_utf8_lossy(&output);
+        let mut parts = output.split('\0').filter(|part| !part.is_empty());
         let tree = parts.next().filter(|tree| is_commit_id(tree));
         if let Some(tree) = tree.filter(|_| is_clean) {
             return Ok(Ok(tree.to_owned()));
         }
-        let named: Vec<_> = parts.by_ref().take(MAX_NAMED).map(beginning_of).collect();
+        let named: Vec<_> = parts.by_ref().take(MAX_LISTED_CONFLICTS).map(quote_path).collect();
         let more = match parts.count() {
             0 => String::new(),
             more => format!(" and {more} more"),
@@ -145,16 +145,16 @@ impl Mirrors {
     }
 
     /// When a commit was made, in seconds since 1970.
-    async fn time_of(&self, dir: &Path, commit: &str) -> Result<u32, Error> {
-        let said =
+    async fn commit_time(&self, dir: &Path, commit: &str) -> Result<u32, Error> {
+        let output =
             Git::new(dir, self.fetch_timeout).run(&["log", "-1", "--format=%ct", commit, "--"]).await?;
-        Ok(String::from_utf8_lossy(&said).trim().parse().unwrap_or(0))
+        Ok(String::from_utf8_lossy(&output).trim().parse().unwrap_or(0))
     }
 
     /// Returns the commit's id.
     async fn write_commit(&self, dir: &Path, object: &str) -> Result<String, Error> {
         let (lock, file) = (self.lock(dir), "TROUPE_MERGE");
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         let written = tokio::fs::write(dir.join(file), object).await;
         written.map_err(|source| Error::Io { action: "write a merge commit".to_owned(), source })?;
         let id = Git::new(dir, self.fetch_timeout).run(&["hash-object", "-t", "commit", "-w", file]).await?;

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::clone_url::Credentials;
 use super::git::Git;
-use super::reach;
+use super::remote;
 use super::{ActionRepository, CloneUrl, Error, check_ref, lfs};
 use egress::Trust;
 use secrets::{Purpose, Vault};
@@ -29,7 +29,7 @@ const MAX_PATH_BYTES: usize = 4096;
 const SUBMODULES: &str = ".submodules";
 /// Mirrors of submodules and actions, and large files, are removed when they have not been used for this
 /// long.
-const UNUSED: Duration = Duration::from_secs(14 * 24 * 3600);
+const MAX_UNUSED_AGE: Duration = Duration::from_secs(14 * 24 * 3600);
 
 const WORKFLOW_DIRECTORIES: [&str; 4] =
     [".troupe/workflows", ".forgejo/workflows", ".gitea/workflows", ".github/workflows"];
@@ -60,7 +60,7 @@ pub struct Mirrors {
     vault: Vault,
     // One lock per repository and one for its submodules, so that each is fetched by one task at a time.
     // Those that wait usually find what they need.
-    busy: Arc<Mutex<HashMap<PathBuf, Arc<tokio::sync::Mutex<()>>>>>,
+    locks: Arc<Mutex<HashMap<PathBuf, Arc<tokio::sync::Mutex<()>>>>>,
     // When the last successful fetch of each mirror began.
     pub(super) fetched: Arc<Mutex<HashMap<PathBuf, Instant>>>,
 }
@@ -69,7 +69,7 @@ impl Mirrors {
     /// Mirrors below `root`, which is created if needed. `fetch_timeout` limits each run of git.
     #[must_use]
     pub fn new(root: PathBuf, fetch_timeout: Duration) -> Self {
-        Self { root, fetch_timeout, vault: Vault::default(), busy: Arc::default(), fetched: Arc::default() }
+        Self { root, fetch_timeout, vault: Vault::default(), locks: Arc::default(), fetched: Arc::default() }
     }
 
     /// Adds the keys that decrypt the credentials of repositories.
@@ -126,12 +126,12 @@ impl Mirrors {
                 check_ref(text)?;
             }
         }
-        if !source.commit.is_empty() && !is_commit_id(&source.commit) && !is_beginning(&source.commit) {
+        if !source.commit.is_empty() && !is_commit_id(&source.commit) && !is_abbreviated_id(&source.commit) {
             return Err(Error::BadRef { found: source.commit.clone() });
         }
         let dir = self.dir(source.repo);
         let lock = self.lock(&dir);
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         self.init(&dir).await?;
         if !source.commit.is_empty()
             && let Some(commit) = self.resolve(&dir, &source.commit).await
@@ -163,7 +163,7 @@ impl Mirrors {
     pub async fn refresh(&self, source: &Source, since: Instant) -> Result<(), Error> {
         let dir = self.dir(source.repo);
         let lock = self.lock(&dir);
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         if self.has_fetched(&dir, since) {
             return Ok(());
         }
@@ -182,17 +182,18 @@ impl Mirrors {
     /// As [`Mirrors::ensure`].
     pub(super) async fn ensure_submodule(
         &self,
-        of: RepoId,
+        owner: RepoId,
         url: CloneUrl,
         trust: Trust,
         commit: &str,
     ) -> Result<PathBuf, Error> {
-        let all = self.submodules(of);
-        let given = if *url.credentials() == Credentials::Nobody { "as nobody" } else { "as given" };
-        let name = hex::encode(Sha256::digest(format!("{given} {}", url.redacted())));
+        let all = self.submodules(owner);
+        let credentials_tag =
+            if *url.credentials() == Credentials::Nobody { "as nobody" } else { "as given" };
+        let name = hex::encode(Sha256::digest(format!("{credentials_tag} {}", url.redacted())));
         let dir = all.join(&name[..40]);
         let lock = self.lock(&all);
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         if self.resolve(&dir, commit).await.is_some() {
             // The commit may have been fetched with other credentials. While the server is down, everyone gets it.
             let access = self.check_access(&ActionRepository { url, trust }, commit).await;
@@ -201,7 +202,7 @@ impl Mirrors {
             }
         } else {
             self.init(&dir).await?;
-            let source = Source { repo: of, url, git_ref: String::new(), commit: commit.to_owned() };
+            let source = Source { repo: owner, url, git_ref: String::new(), commit: commit.to_owned() };
             self.fetch_source(&dir, &source, trust).await?;
         }
         mark_as_used(&dir)?;
@@ -248,13 +249,13 @@ impl Mirrors {
         args.extend(folders.iter().map(String::as_str));
         let listing = git.run(&args).await?;
         let listing = String::from_utf8_lossy(&listing);
-        let of = |record: &&str, folder: &str| {
+        let owner = |record: &&str, folder: &str| {
             record.split_once('\t').is_some_and(|(_, path)| path.starts_with(folder))
         };
         for folder in &folders {
-            let listing: Vec<&str> = listing.split('\0').filter(|record| of(record, folder)).collect();
+            let listing: Vec<&str> = listing.split('\0').filter(|record| owner(record, folder)).collect();
             let files = workflow_files(&listing);
-            if let Some(why) = excess(&files) {
+            if let Some(why) = check_workflow_limits(&files) {
                 return Err(Error::TooLarge { path: folder.trim_end_matches('/').to_owned(), why });
             }
             let mut read = Vec::with_capacity(files.len());
@@ -332,9 +333,9 @@ impl Mirrors {
             let (name, is_own) = name.strip_suffix(SUBMODULES).map_or((name, true), |name| (name, false));
             let Ok(repo) = name.parse() else { continue };
             let is_used = used(repo);
-            let Ok(_nobody_fetches) = self.lock(&dir).try_lock_owned() else { continue };
+            let Ok(_guard) = self.lock(&dir).try_lock_owned() else { continue };
             let removed = tokio::task::spawn_blocking(move || match (is_used, is_own) {
-                (true, true) => lfs::remove_old(&dir, UNUSED),
+                (true, true) => lfs::remove_old(&dir, MAX_UNUSED_AGE),
                 (true, false) => remove_old(&dir),
                 (false, _) => safe_fs::remove_tree(&dir),
             });
@@ -342,18 +343,18 @@ impl Mirrors {
             forgotten.extend((is_own && !is_used).then_some(repo));
         }
         self.forget_actions().await?;
-        reach::forget_old_keys(&self.root, self.fetch_timeout.saturating_mul(4))?;
+        remote::forget_old_keys(&self.root, self.fetch_timeout.saturating_mul(4))?;
         Ok(forgotten)
     }
 
     pub(super) fn lock(&self, dir: &Path) -> Arc<tokio::sync::Mutex<()>> {
-        let mut busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(busy.entry(dir.to_owned()).or_default())
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(locks.entry(dir.to_owned()).or_default())
     }
 
     /// The directory with the mirrors of a repository's submodules.
-    fn submodules(&self, of: RepoId) -> PathBuf {
-        self.root.join(format!("{of}{SUBMODULES}"))
+    fn submodules(&self, owner: RepoId) -> PathBuf {
+        self.root.join(format!("{owner}{SUBMODULES}"))
     }
 
     pub(super) async fn init(&self, dir: &Path) -> Result<(), Error> {
@@ -402,7 +403,7 @@ pub(super) fn is_unused(mirror: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
         metadata => metadata?.modified()?,
     };
-    Ok(SystemTime::now().checked_sub(UNUSED).is_some_and(|limit| used < limit))
+    Ok(SystemTime::now().checked_sub(MAX_UNUSED_AGE).is_some_and(|limit| used < limit))
 }
 
 /// Whether the text is a whole commit id, written as git prints it.
@@ -411,7 +412,7 @@ pub fn is_commit_id(text: &str) -> bool {
 }
 
 /// Whether the text is an abbreviated commit id, long enough to be unique.
-fn is_beginning(text: &str) -> bool {
+fn is_abbreviated_id(text: &str) -> bool {
     (12..40).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
@@ -435,7 +436,7 @@ fn workflow_files(listing: &[&str]) -> Vec<(String, String, u64)> {
 }
 
 /// Why these workflow files are too many or too large together.
-fn excess(files: &[(String, String, u64)]) -> Option<String> {
+fn check_workflow_limits(files: &[(String, String, u64)]) -> Option<String> {
     if files.len() > MAX_WORKFLOW_FILES {
         return Some(format!("{} workflow files, the limit is {MAX_WORKFLOW_FILES}", files.len()));
     }

@@ -22,10 +22,11 @@ pub(super) async fn tracked(mirror: &Path, commit: &str, timeout: Duration) -> R
 }
 
 /// Removes the `earlier` files and the repository from `target`, and moves the content of `tree` there. Blocking.
-pub(super) fn lay_over(tree: &Path, target: BorrowedFd<'_>, earlier: &[PathBuf]) -> io::Result<()> {
+pub(super) fn overlay_tree(tree: &Path, target: BorrowedFd<'_>, earlier: &[PathBuf]) -> io::Result<()> {
     safe_fs::remove_at(target, c".git")?;
     for file in earlier {
-        // Up to the first directory that still has something. The job may have removed or replaced any of them.
+        // Remove the file and its parents, up to the first directory that is not empty. The job may have removed or
+        // replaced any of them.
         for (depth, path) in file.ancestors().enumerate() {
             let flags = if depth == 0 { AtFlags::empty() } else { AtFlags::REMOVEDIR };
             let Some((parent, name)) = parent_of(target, path) else { break };

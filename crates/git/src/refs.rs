@@ -22,7 +22,7 @@ impl Mirrors {
             return Ok(point);
         }
         let lock = self.lock(&dir);
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         // The mirror may have had the commit before the ref included it.
         self.fetch(&dir, &source.url, &source.git_ref, &source.commit, Trust::Registered).await?;
         if self.is_on_ref(&dir, &source.git_ref, &point.commit).await {
@@ -32,7 +32,7 @@ impl Mirrors {
         Err(Error::NoSuchCommit { wanted, url: source.url.redacted() })
     }
 
-    async fn leads_to(&self, dir: &Path, git_ref: &str, commit: &str) -> bool {
+    async fn is_ancestor(&self, dir: &Path, git_ref: &str, commit: &str) -> bool {
         let args = ["merge-base", "--is-ancestor", commit, git_ref];
         Git::new(dir, self.fetch_timeout).run(&args).await.is_ok()
     }
@@ -45,7 +45,7 @@ impl Mirrors {
             return Ok(true);
         }
         let lock = self.lock(&dir);
-        let _one_at_a_time = lock.lock().await;
+        let _guard = lock.lock().await;
         // A branch may include it since the last fetch.
         self.fetch(&dir, &source.url, &source.git_ref, &source.commit, Trust::Registered).await?;
         self.is_reachable(&dir, commit).await
@@ -58,7 +58,7 @@ impl Mirrors {
 
     /// Whether `earlier` is in the history of `later`. False if the mirror lacks one of them.
     pub async fn contains(&self, repo: RepoId, later: &str, earlier: &str) -> bool {
-        self.leads_to(&self.dir(repo), later, earlier).await
+        self.is_ancestor(&self.dir(repo), later, earlier).await
     }
 
     /// Finds a full ref, or a branch or tag of this name.
@@ -83,13 +83,13 @@ impl Mirrors {
         self.is_ref(&self.dir(repo), git_ref).await
     }
 
-    /// Where git expects a commit, it takes a branch named `refs/tags/v1` for that tag if there is no such tag.
+    /// Checks the exact ref. `rev-parse` would accept a branch named `refs/tags/v1` in place of a missing tag.
     async fn is_ref(&self, dir: &Path, git_ref: &str) -> bool {
         let args = ["show-ref", "--quiet", "--verify", "--", git_ref];
         Git::new(dir, self.fetch_timeout).run(&args).await.is_ok()
     }
 
     async fn is_on_ref(&self, dir: &Path, git_ref: &str, commit: &str) -> bool {
-        self.leads_to(dir, git_ref, commit).await && self.is_ref(dir, git_ref).await
+        self.is_ancestor(dir, git_ref, commit).await && self.is_ref(dir, git_ref).await
     }
 }

@@ -94,9 +94,9 @@ impl Submodule {
         if url.has_password() {
             return Err(refused("it has a password in it; remove the password".to_owned()));
         }
-        let url = url.asked_as(root);
-        let gets_credentials = url.is_beside(root) && url.is_among(scope);
-        Ok(if gets_credentials { url.with_credentials_of(root) } else { url.with_nothing() })
+        let url = url.with_scheme_of(root);
+        let gets_credentials = url.is_beside(root) && url.matches_any(scope);
+        Ok(if gets_credentials { url.with_credentials_of(root) } else { url.without_credentials() })
     }
 }
 

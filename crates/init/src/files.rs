@@ -14,20 +14,20 @@ use crate::spool::Spool;
 const O_NONBLOCK: i32 = 0o4000;
 
 /// Opens the FIFO that tells the node to read the spool. None if the node has not created it.
-pub fn open_bell(control: &Path) -> Option<File> {
+pub fn open_wakeup_fifo(control: &Path) -> Option<File> {
     let path = control.join("bell");
     path.exists()
         .then(|| OpenOptions::new().read(true).write(true).custom_flags(O_NONBLOCK).open(path).ok())?
 }
 
 /// The files of one order.
-pub struct Files {
+pub struct StepFiles {
     directory: PathBuf,
 }
 
-impl Files {
+impl StepFiles {
     /// Creates empty files that any user can write.
-    pub fn make(control: &Path, order: u32) -> io::Result<Self> {
+    pub fn create(control: &Path, order: u32) -> io::Result<Self> {
         let directory = control.join(format!("files-{order}"));
         fs::create_dir_all(&directory)?;
         for (name, _) in FILES {
@@ -45,7 +45,7 @@ impl Files {
 
     /// Writes the files' content to the spool and removes them. Returns a bit for each file that is too large
     /// or could not be read.
-    pub fn tell(self, spool: &Spool, step: u16) -> io::Result<u8> {
+    pub fn write_to_spool(self, spool: &Spool, step: u16) -> io::Result<u8> {
         let mut bad = 0;
         for (file, (name, _)) in FILES.iter().enumerate() {
             match read(&self.directory.join(name)) {

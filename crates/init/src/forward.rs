@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 use init::wire::{FORWARDS, TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
 
 /// Stack size of a thread that only copies data.
-const STACK: usize = 256 * 1024;
+const COPY_STACK_BYTES: usize = 256 * 1024;
 /// Bytes that are copied at a time.
-const BUFFER: usize = 64 * 1024;
+const COPY_BUFFER_BYTES: usize = 64 * 1024;
 /// Pause after a connection could not be accepted or made.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long a connection waits for a node that is restarting.
-const PATIENCE: Duration = Duration::from_secs(30);
+const NODE_RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
 trait Socket: Send + Sync + 'static {
     fn end_writing(&self) -> io::Result<()>;
@@ -59,12 +59,12 @@ pub fn begin(control: &Path) -> Vec<String> {
             refused.push(format!("localhost:{port} cannot be forwarded: {error}"));
         }
     }
-    refused.extend(to_node(control).err());
+    refused.extend(forward_to_node(control).err());
     refused
 }
 
 /// Listens for the node's cache and artifact services, if the job has them.
-pub fn to_node(control: &Path) -> Result<(), String> {
+pub fn forward_to_node(control: &Path) -> Result<(), String> {
     let directory = control.join(TOOLKIT);
     let Ok(text) = std::fs::read_to_string(directory.join(TOOLKIT_ADDRESS)) else { return Ok(()) };
     let listen = || {
@@ -89,7 +89,7 @@ fn serve(listener: TcpListener, to: Target) -> io::Result<()> {
                 // If no thread can be started, the connection is closed, as an overloaded server would do.
                 Ok((from, _)) => drop(spawn(move || drop(connect(from, &to)))),
                 // For example too many open files, which may be temporary.
-                Err(_) => thread::park_timeout(PAUSE),
+                Err(_) => thread::park_timeout(RETRY_DELAY),
             }
         }
     })
@@ -112,8 +112,10 @@ fn connect_to_node(directory: &File) -> io::Result<UnixStream> {
     let (path, began) = (format!("/proc/self/fd/{}/{TOOLKIT_SOCKET}", directory.as_raw_fd()), Instant::now());
     loop {
         match UnixStream::connect(&path) {
-            Err(error) if error.kind() == ErrorKind::ConnectionRefused && began.elapsed() < PATIENCE => {
-                thread::park_timeout(PAUSE)
+            Err(error)
+                if error.kind() == ErrorKind::ConnectionRefused && began.elapsed() < NODE_RESTART_TIMEOUT =>
+            {
+                thread::park_timeout(RETRY_DELAY)
             }
             connected => return connected,
         }
@@ -137,12 +139,12 @@ where
     for<'a> &'a S: Write,
 {
     // Tell the other side that there is no more data, whatever the reason.
-    let _ended = io::copy(&mut io::BufReader::with_capacity(BUFFER, from), &mut to);
+    let _ended = io::copy(&mut io::BufReader::with_capacity(COPY_BUFFER_BYTES, from), &mut to);
     let _closed = to.end_writing();
 }
 
 fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
-    thread::Builder::new().stack_size(STACK).spawn(work).map(drop)
+    thread::Builder::new().stack_size(COPY_STACK_BYTES).spawn(work).map(drop)
 }
 
 #[cfg(test)]

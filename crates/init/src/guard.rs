@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use init::permit;
 
-use crate::lease::{LOOK, Lease};
+use crate::lease::{Lease, PERMIT_CHECK_INTERVAL};
 use crate::{forward, sys};
 
 /// A shell's exit codes for a command that does not exist, and for one that cannot be run.
 const NOT_FOUND: i32 = 127;
-const NOT_RUN: i32 = 126;
+const NOT_EXECUTABLE: i32 = 126;
 
 /// Runs the command. Returns its exit code, or 128 + n after signal n.
 ///
@@ -30,14 +30,14 @@ pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Resu
     if lease.left().is_none_or(|left| left.is_zero()) {
         return Ok(permit::TOO_LATE);
     }
-    if let Err(refused) = forward::to_node(control) {
+    if let Err(refused) = forward::forward_to_node(control) {
         eprintln!("troupe-init: {refused}");
     }
     let mut child = match sys::spawn_and_forward_term(Command::new(&program).args(argv).process_group(0)) {
         Ok(child) => child,
         Err(error) => {
             eprintln!("troupe-init: cannot run {}: {error}", program.display());
-            return Ok(if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN });
+            return Ok(if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE });
         }
     };
     let group = child.id();
@@ -45,12 +45,12 @@ pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Resu
     thread::spawn(move || ended.send(child.wait()));
     loop {
         // If the permit cannot be read, the previous one still applies.
-        let left = lease.left().unwrap_or(LOOK);
+        let left = lease.left().unwrap_or(PERMIT_CHECK_INTERVAL);
         if left.is_zero() {
             sys::signal_group(group, sys::KILL);
             return Ok(permit::RAN_OUT);
         }
-        match end.recv_timeout(left.min(LOOK)) {
+        match end.recv_timeout(left.min(PERMIT_CHECK_INTERVAL)) {
             Ok(status) => {
                 let status = status?;
                 return Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()));

@@ -6,14 +6,14 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// The home directory to use in place of the container's. None if the container's can be used.
-pub fn instead() -> Option<&'static str> {
+pub fn fallback_home() -> Option<&'static str> {
     let home = std::env::var_os("HOME").unwrap_or_default();
-    (!will_do(&home)).then_some("/tmp")
+    (!is_usable(&home)).then_some("/tmp")
 }
 
 /// Whether the directory can be written. Creates it if it is missing. In a read-only container, the image's
 /// own home directory is kept, because its files may be needed.
-fn will_do(home: &OsStr) -> bool {
+fn is_usable(home: &OsStr) -> bool {
     if home.is_empty() || fs::create_dir_all(home).is_err() {
         return false;
     }
@@ -32,11 +32,11 @@ mod tests {
     fn home_directory_is_created_or_rejected() -> std::io::Result<()> {
         let dir = tempfile::tempdir()?;
         let home = dir.path().join("github/home");
-        assert!(will_do(home.as_os_str()) && home.read_dir()?.next().is_none());
+        assert!(is_usable(home.as_os_str()) && home.read_dir()?.next().is_none());
         let file = dir.path().join("file");
         fs::write(&file, "")?;
         for home in ["".as_ref(), file.as_os_str(), file.join("home").as_os_str()] {
-            assert!(!will_do(home), "{home:?}");
+            assert!(!is_usable(home), "{home:?}");
         }
         Ok(())
     }

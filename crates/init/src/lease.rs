@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use init::permit::{self, Permit};
 
-use crate::shared::{self, Shared};
+use crate::state::{self, SharedState};
 use crate::sys;
 
 /// Maximum time between two checks of the permit. After a suspend, sleeps may not be over although the permit
 /// has expired.
-pub const LOOK: Duration = Duration::from_secs(1);
+pub const PERMIT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to read a permit that is just being written.
-const TRIES: usize = 100;
+const MAX_PERMIT_READS: usize = 100;
 
 /// The permit file, which the node writes and the init reads. Also keeps the last valid permit.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl Lease {
 
     /// The current permit, or the last valid one if it cannot be read.
     pub fn read(&self) -> Option<Permit> {
-        let now = (0..TRIES).find_map(|_| {
+        let now = (0..MAX_PERMIT_READS).find_map(|_| {
             let mut bytes = [0; permit::BYTES];
             self.0.read_exact_at(&mut bytes, 0).ok()?;
             Permit::decode(&bytes)
@@ -48,13 +48,13 @@ impl Lease {
 }
 
 /// Ends the job when its permit expires. If it has already expired, ends the job before it starts.
-pub fn watch(shared: Arc<Shared>) {
-    if let Some(left) = left_or_end(&shared, permit::TOO_LATE) {
+pub fn watch(shared: Arc<SharedState>) {
+    if let Some(left) = remaining_or_exit(&shared, permit::TOO_LATE) {
         thread::spawn(move || {
             let mut left = left;
             loop {
-                thread::park_timeout(left.min(LOOK));
-                match left_or_end(&shared, permit::RAN_OUT) {
+                thread::park_timeout(left.min(PERMIT_CHECK_INTERVAL));
+                match remaining_or_exit(&shared, permit::RAN_OUT) {
                     Some(still) => left = still,
                     None => return,
                 }
@@ -64,10 +64,10 @@ pub fn watch(shared: Arc<Shared>) {
 }
 
 /// Remaining time. None without a permit or clock, because then nobody can tell.
-fn left_or_end(shared: &Shared, code: i32) -> Option<Duration> {
+fn remaining_or_exit(shared: &SharedState, code: i32) -> Option<Duration> {
     let left = Duration::from_millis(shared.permit()?.until_ms.saturating_sub(sys::since_boot_ms()?));
     if left.is_zero() {
-        shared::end(shared, code);
+        state::end(shared, code);
     }
     Some(left)
 }

@@ -13,8 +13,8 @@ mod lease;
 mod machine;
 mod orders;
 mod process;
-mod shared;
 mod spool;
+mod state;
 mod sys;
 
 use std::fs::{File, OpenOptions};
@@ -32,21 +32,21 @@ fn run(control: PathBuf) -> io::Result<bool> {
     // Open for reading and writing, so that reading does not end while no node has the FIFO open.
     let fifo = OpenOptions::new().read(true).write(true).open(control.join("control"))?;
     let spool: File = OpenOptions::new().append(true).create(true).open(control.join("spool"))?;
-    let bell = files::open_bell(&control);
-    sys::term_cancels(fifo.as_raw_fd());
-    let state = Arc::new(shared::Shared::new(lease::Lease::open(&control)?));
+    let wakeup = files::open_wakeup_fifo(&control);
+    sys::cancel_on_sigterm(fifo.as_raw_fd());
+    let state = Arc::new(state::SharedState::new(lease::Lease::open(&control)?));
 
     lease::watch(Arc::clone(&state));
-    let told = Arc::clone(&state);
+    let announced = Arc::clone(&state);
     if control.join(Order::file(1)).exists() {
         // The node wrote this order before this process could be told about it.
-        state.change(|s| s.told = 1);
+        state.change(|s| s.announced = 1);
     }
-    thread::spawn(move || shared::obey(fifo, told));
+    thread::spawn(move || state::read_control_fifo(fifo, announced));
     for refused in forward::begin(&control) {
         eprintln!("troupe-init: {refused}");
     }
-    let (spool, home) = (Arc::new(spool::Spool::new(spool, bell)), home::instead());
+    let (spool, home) = (Arc::new(spool::Spool::new(spool, wakeup)), home::fallback_home());
     Arc::new(orders::Job { plan, control, spool, shared: state, home }).run()
 }
 
@@ -55,7 +55,7 @@ fn main() -> ExitCode {
     let what = args.next();
     sys::allow_open_files();
     if what.as_ref().is_some_and(|what| what == "guard") {
-        return guarded(args);
+        return run_guard(args);
     }
     if what.as_ref().is_some_and(|what| what == "machine") {
         let error = machine::run(args);
@@ -79,7 +79,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn guarded(mut args: impl Iterator<Item = std::ffi::OsString>) -> ExitCode {
+fn run_guard(mut args: impl Iterator<Item = std::ffi::OsString>) -> ExitCode {
     let control = PathBuf::from(args.next().unwrap_or_default());
     match guard::run(&control, args) {
         Ok(code) => ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX)),

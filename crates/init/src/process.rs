@@ -10,25 +10,25 @@ use std::thread;
 
 use init::wire::{FrameKind, Outcome, Run};
 
-use crate::files::Files;
+use crate::files::StepFiles;
 use crate::orders::Job;
-use crate::shared::{Limit, State};
 use crate::spool::OrderId;
+use crate::state::{Deadline, State};
 use crate::sys;
 
 /// Exit code, signal and outcome.
-pub type Ended = (Option<i32>, Option<i32>, Outcome);
+pub type ProcessExit = (Option<i32>, Option<i32>, Outcome);
 
 impl Job {
-    /// With `heed`, a cancel of the job ends the process.
+    /// With `cancellable`, a cancel of the job ends the process.
     pub fn process(
         &self,
         id: OrderId,
         run: &Run,
-        files: Option<&Files>,
-        until: Option<Limit>,
-        heed: bool,
-    ) -> io::Result<Ended> {
+        files: Option<&StepFiles>,
+        until: Option<Deadline>,
+        cancellable: bool,
+    ) -> io::Result<ProcessExit> {
         // PowerShell requires this extension.
         let ending = if run.argv.first().is_some_and(|program| program == "pwsh") { ".ps1" } else { "" };
         let script = self.control.join(format!("script-{}{ending}", id.number));
@@ -47,10 +47,10 @@ impl Job {
             spawned
         };
         match spawned {
-            Ok(child) => self.supervise(id, child, until, heed),
+            Ok(child) => self.supervise(id, child, until, cancellable),
             Err(error) => {
                 let folder = Path::new(&self.plan.workspace).join(&run.cwd);
-                let words = format!("troupe: {}\n", unstarted(run, &command, &folder, &error));
+                let words = format!("troupe: {}\n", describe_spawn_error(run, &command, &folder, &error));
                 self.spool.append_output(id.number, id.step, FrameKind::Stderr(words.into_bytes()))?;
                 Ok((None, None, Outcome::Failed))
             }
@@ -61,9 +61,9 @@ impl Job {
         &self,
         id: OrderId,
         mut child: Child,
-        until: Option<Limit>,
-        heed: bool,
-    ) -> io::Result<Ended> {
+        until: Option<Deadline>,
+        cancellable: bool,
+    ) -> io::Result<ProcessExit> {
         let number = id.number;
         if let Some(pipe) = child.stdout.take() {
             self.pump(id, pipe, FrameKind::Stdout);
@@ -78,7 +78,7 @@ impl Job {
             shared.change(|s| s.exited.extend([number]));
         });
         let exited = |s: &State| s.exited.contains(&number);
-        let is_cancelled = |s: &State| heed && s.cancelled || s.unwanted.contains(&number);
+        let is_cancelled = |s: &State| cancellable && s.cancelled || s.to_cancel.contains(&number);
         self.shared.wait(until, |s| exited(s) || is_cancelled(s));
         let (ended, cancelled) = {
             let state = self.shared.lock();
@@ -121,7 +121,7 @@ impl Job {
 const MAX_TEXT_BYTES: usize = 128 * 1024;
 
 /// Explains why a process did not start, so that a person can fix it.
-fn unstarted(run: &Run, command: &Command, folder: &Path, error: &io::Error) -> String {
+fn describe_spawn_error(run: &Run, command: &Command, folder: &Path, error: &io::Error) -> String {
     let program = command.get_program().display();
     match error.kind() {
         io::ErrorKind::ArgumentListTooLong => {

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use init::wire::{Frame, FrameKind, MAX_CHUNK};
 
-/// For the output of one detached order until it is joined. Nobody frees that space meanwhile.
+/// Limits the buffered output of one detached order, which stays on disk until the order is joined.
 const MAX_HELD_BYTES: u64 = 64 << 20;
 const MASK: &[u8] = b"add-mask";
 
@@ -26,7 +26,7 @@ pub struct Spool(Mutex<Inner>);
 struct Inner {
     file: File,
     /// A FIFO that tells the node to read the spool. The node may not be there to read it.
-    bell: Option<File>,
+    wakeup: Option<File>,
     /// The order whose output is accepted.
     open: Option<u32>,
     /// The frames of detached orders, and their size.
@@ -36,9 +36,9 @@ struct Inner {
 }
 
 impl Spool {
-    /// `file` must be open for appending, `bell` must be non-blocking.
-    pub fn new(file: File, bell: Option<File>) -> Self {
-        Self(Mutex::new(Inner { file, bell, open: None, held: BTreeMap::new(), failed: None }))
+    /// `file` must be open for appending, `wakeup` must be non-blocking.
+    pub fn new(file: File, wakeup: Option<File>) -> Self {
+        Self(Mutex::new(Inner { file, wakeup, open: None, held: BTreeMap::new(), failed: None }))
     }
 
     /// Appends a frame other than output.
@@ -54,11 +54,11 @@ impl Spool {
             FrameKind::OrderOver { .. } => inner.open = None,
             _ => {}
         }
-        let rings = !matches!(kind, FrameKind::File { .. });
+        let wakes_node = !matches!(kind, FrameKind::File { .. });
         inner.write(|file| file.write_all(&Frame { at_ms, step, kind }.encode()))?;
-        if let Some(bell) = inner.bell.as_mut().filter(|_| rings) {
+        if let Some(wakeup) = inner.wakeup.as_mut().filter(|_| wakes_node) {
             // An error means that the FIFO is full, so the node will still wake up.
-            let _unheard = bell.write(&[0]);
+            let _unheard = wakeup.write(&[0]);
         }
         Ok(())
     }
@@ -69,7 +69,7 @@ impl Spool {
         let frame = |kind| Frame { at_ms: now_ms(), step, kind }.encode();
         if let Some((file, bytes)) = inner.held.get_mut(&order) {
             let (mut frames, was_full) = (frame(kind), *bytes >= MAX_HELD_BYTES);
-            // The step's outputs are still passed on, so what it wants masked must be.
+            // Keep `add-mask` commands even over the limit, because the step's outputs may contain those secrets.
             if was_full && !frames.windows(MASK.len()).any(|part| part == MASK) {
                 return Ok(());
             }

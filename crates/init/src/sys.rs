@@ -27,7 +27,7 @@ extern "C" fn on_term(_: i32) {
 }
 
 /// Makes SIGTERM write `cancel` into this FIFO. Children get the default action back on exec.
-pub fn term_cancels(control: i32) {
+pub fn cancel_on_sigterm(control: i32) {
     CONTROL.store(control, Ordering::Relaxed);
     let handler: extern "C" fn(i32) = on_term;
     // SAFETY: the handler does nothing that is not async-signal-safe.
@@ -39,7 +39,7 @@ static COMMAND: AtomicI32 = AtomicI32::new(STARTING);
 const STARTING: i32 = 0;
 const TERM_IS_PENDING: i32 = -1;
 
-extern "C" fn on_term_of_a_guard(which: i32) {
+extern "C" fn forward_term(which: i32) {
     if let Err(pid @ 1..) =
         COMMAND.compare_exchange(STARTING, TERM_IS_PENDING, Ordering::SeqCst, Ordering::SeqCst)
     {
@@ -50,12 +50,12 @@ extern "C" fn on_term_of_a_guard(which: i32) {
 
 /// Starts a command and forwards SIGTERM to it, also one that arrives while it starts.
 pub fn spawn_and_forward_term(command: &mut Command) -> io::Result<Child> {
-    let handler: extern "C" fn(i32) = on_term_of_a_guard;
+    let handler: extern "C" fn(i32) = forward_term;
     // SAFETY: the handler does nothing that is not async-signal-safe.
     unsafe { signal(TERM, handler as usize) };
     let child = command.spawn()?;
     if COMMAND.swap(child.id() as i32, Ordering::SeqCst) == TERM_IS_PENDING {
-        on_term_of_a_guard(TERM);
+        forward_term(TERM);
     }
     Ok(child)
 }
@@ -65,20 +65,21 @@ pub fn since_boot_ms() -> Option<u64> {
     const BOOTTIME: i32 = 7;
     let mut time = [0i64; 2];
     // SAFETY: a timespec of the 64-bit systems that Troupe runs on is two i64, and `time` lives through the call.
-    let said = unsafe { clock_gettime(BOOTTIME, &mut time) } == 0;
-    said.then(|| time[0] as u64 * 1000 + time[1] as u64 / 1_000_000)
+    let succeeded = unsafe { clock_gettime(BOOTTIME, &mut time) } == 0;
+    succeeded.then(|| time[0] as u64 * 1000 + time[1] as u64 / 1_000_000)
 }
 
 /// Raises the soft limit on open files to that of GitHub's runners. Current engines set it to 1,024, far below their
 /// hard limit. A lower hard limit means that somebody chose both.
 pub fn allow_open_files() {
     const NOFILE: i32 = 7;
-    const WANTED: u64 = 65_536;
+    const OPEN_FILES_LIMIT: u64 = 65_536;
     let mut limits = [0u64; 2];
     // SAFETY: an rlimit of the 64-bit systems that Troupe runs on is two u64, and both arrays live through the calls.
     unsafe {
-        if getrlimit(NOFILE, &mut limits) == 0 && limits[0] < WANTED && limits[1] > WANTED {
-            setrlimit(NOFILE, &[WANTED, limits[1]]);
+        if getrlimit(NOFILE, &mut limits) == 0 && limits[0] < OPEN_FILES_LIMIT && limits[1] > OPEN_FILES_LIMIT
+        {
+            setrlimit(NOFILE, &[OPEN_FILES_LIMIT, limits[1]]);
         }
     }
 }

@@ -433,7 +433,7 @@ impl<'a> Reader<'a> {
 
 /// CRC-32 (IEEE). Written here, because the init must not need a crate.
 fn crc32(bytes: &[u8]) -> u32 {
-    // Table `n` has the effect of a byte that `n` more follow. All output passes here, 16 bytes at a time.
+    // Slicing-by-16, because all job output passes through here.
     static TABLES: [[u32; 256]; 16] = {
         let mut tables = [[0; 256]; 16];
         let mut i = 0;

@@ -71,7 +71,7 @@ impl Access {
         format!("http://{}/signed/{path}?sig={}", self.address, self.secret)
     }
 
-    pub(crate) fn admits(&self, secret: &str) -> bool {
+    pub(crate) fn accepts_secret(&self, secret: &str) -> bool {
         self.secret.as_bytes().ct_eq(secret.as_bytes()).into()
     }
 }

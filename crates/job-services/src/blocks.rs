@@ -11,14 +11,14 @@ use tempfile::NamedTempFile;
 
 use crate::Job;
 use crate::error::{Error, Limit};
-use crate::files::digest_of;
+use crate::files::file_digest;
 use crate::request::Request;
 use crate::response::{self, Response};
 use crate::uploads::{PARTS, Purpose, Upload};
 
 /// The part with the complete content.
-const WHOLE: &str = "whole";
-const BLOCK_LIST: Limit = Limit { most: PARTS.most * 128, of: "bytes in a block list" };
+const COMPLETE_PART: &str = "whole";
+const BLOCK_LIST: Limit = Limit { max: PARTS.max * 128, description: "bytes in a block list" };
 
 /// The client chooses the ids, so they are not used as file names.
 fn block_name(id: &str) -> String {
@@ -35,7 +35,7 @@ pub(crate) async fn put(
     match request.query("comp").as_deref() {
         None => {
             let (file, size) = request.file(job, limit).await?;
-            Arc::clone(&upload).add(WHOLE.to_owned(), file, size, limit).await?;
+            Arc::clone(&upload).add(COMPLETE_PART.to_owned(), file, size, limit).await?;
         }
         Some("block") => {
             let name = block_name(&request.required("blockid")?);
@@ -43,7 +43,7 @@ pub(crate) async fn put(
             Arc::clone(&upload).add(name, file, size, limit).await?;
         }
         Some("blocklist") => {
-            let _turn = upload.turn().await.ok_or_else(|| Error::NotFound("the upload".to_owned()))?;
+            let _guard = upload.exclusive().await.ok_or_else(|| Error::NotFound("the upload".to_owned()))?;
             let (list, job, upload) =
                 (request.bytes(BLOCK_LIST).await?, Arc::clone(job), Arc::clone(&upload));
             blocking(move || Ok(join(&job, &upload, &String::from_utf8_lossy(&list), limit))).await??;
@@ -67,7 +67,7 @@ fn block_ids(list: &str) -> impl Iterator<Item = &str> {
 fn join(job: &Job, upload: &Upload, list: &str, limit: Limit) -> Result<(), Error> {
     let (blocks, mut size) = (upload.parts()?, 0);
     // The client repeats the request if it missed the response.
-    if blocks.contains_key(WHOLE) {
+    if blocks.contains_key(COMPLETE_PART) {
         return Ok(());
     }
     for id in block_ids(list) {
@@ -79,14 +79,14 @@ fn join(job: &Job, upload: &Upload, list: &str, limit: Limit) -> Result<(), Erro
     job.blobs().check_room(size)?;
     let mut whole = NamedTempFile::new_in(&job.directory)?;
     block_ids(list).try_for_each(|id| upload.copy(&block_name(id), whole.as_file_mut()))?;
-    whole.persist(upload.path(WHOLE)).map_err(io::Error::from)?;
+    whole.persist(upload.path(COMPLETE_PART)).map_err(io::Error::from)?;
     Ok(blocks.keys().try_for_each(|block| fs::remove_file(upload.path(block)))?)
 }
 
 /// Opens the content if it is what the client says it sent. Blocking.
-pub(crate) fn verified(upload: &Upload, size: Option<u64>, hash: Option<&str>) -> Result<File, Error> {
+pub(crate) fn open_verified(upload: &Upload, size: Option<u64>, hash: Option<&str>) -> Result<File, Error> {
     let what = if matches!(upload.purpose, Purpose::Cache { .. }) { "cache" } else { "artifact" };
-    let file = File::open(upload.path(WHOLE)).map_err(|error| match error.kind() {
+    let file = File::open(upload.path(COMPLETE_PART)).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Error::Invalid(format!("the {what}'s content was not uploaded")),
         _ => error.into(),
     })?;
@@ -97,7 +97,7 @@ pub(crate) fn verified(upload: &Upload, size: Option<u64>, hash: Option<&str>) -
         )));
     }
     if let Some(hash) = hash {
-        let found = format!("sha256:{}", hex::encode(digest_of(&file)?));
+        let found = format!("sha256:{}", hex::encode(file_digest(&file)?));
         if !found.eq_ignore_ascii_case(hash) {
             return Err(Error::Invalid(format!(
                 "the {what} should have the hash {hash:?}, but the upload has {found}"

@@ -21,7 +21,7 @@ use crate::uploads::{Purpose, Upload, Uploads};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Reserve {
+struct ReserveRequest {
     key: String,
     version: String,
     cache_size: Option<u64>,
@@ -33,15 +33,17 @@ struct Commit {
 }
 
 /// Hashed, so that a client cannot name the version of an archive or segment that the node itself reads.
-fn version_of(version: &str) -> [u8; 32] {
+fn hash_version(version: &str) -> [u8; 32] {
     Sha256::new().chain_update("toolkit cache\0").chain_update(version).finalize().into()
 }
 
 pub(crate) fn limit(job: &Job) -> Limit {
-    let one = Limit { most: job.limits.cache_bytes, of: "bytes in one cache (caches.cache_mib)" };
-    let all =
-        Limit { most: job.limits.caches_quota, of: "bytes in a repository's caches (caches.repository_mib)" };
-    if one.most <= all.most { one } else { all }
+    let one = Limit { max: job.limits.cache_bytes, description: "bytes in one cache (caches.cache_mib)" };
+    let all = Limit {
+        max: job.limits.caches_quota,
+        description: "bytes in a repository's caches (caches.repository_mib)",
+    };
+    if one.max <= all.max { one } else { all }
 }
 
 fn exists(job: &Job, key: &str, version: [u8; 32]) -> bool {
@@ -54,18 +56,23 @@ fn describe(job: &Job, entry: &CacheEntry) -> Value {
         "cacheVersion": hex::encode(entry.version),
         "scope": entry.scope,
         "creationTime": response::rfc3339(entry.created_at),
-        "archiveLocation": url_of(job, entry),
+        "archiveLocation": download_url(job, entry),
     })
 }
 
-fn url_of(job: &Job, entry: &CacheEntry) -> String {
+fn download_url(job: &Job, entry: &CacheEntry) -> String {
     job.access.signed_url(&format!("caches/{}", hex::encode(entry.digest)))
 }
 
 /// The best cache for a key and its alternatives, one on each line. Records its use.
-async fn best(job: &Job, first: &str, others: &str, version: &str) -> Result<Option<CacheEntry>, Error> {
+async fn find_best_match(
+    job: &Job,
+    first: &str,
+    others: &str,
+    version: &str,
+) -> Result<Option<CacheEntry>, Error> {
     let keys = key::all(first, others)?;
-    let found = job.caches.find(&job.state(), version_of(version), &keys).map(|(entry, _)| entry.clone());
+    let found = job.caches.find(&job.state(), hash_version(version), &keys).map(|(entry, _)| entry.clone());
     if let Some(entry) = &found {
         job.mark_used(entry).await;
     }
@@ -75,7 +82,7 @@ async fn best(job: &Job, first: &str, others: &str, version: &str) -> Result<Opt
 pub(crate) async fn find(job: &Job, request: &Request) -> Result<Response, Error> {
     let (keys, version) = (request.required("keys")?, request.required("version")?);
     let (first, others) = keys.split_once(',').unwrap_or((&keys, ""));
-    let found = best(job, first, &others.replace(',', "\n"), &version).await?;
+    let found = find_best_match(job, first, &others.replace(',', "\n"), &version).await?;
     let Some(entry) = found else { return Ok(response::empty(StatusCode::NO_CONTENT)) };
     Ok(response::json(&describe(job, &entry)))
 }
@@ -97,8 +104,8 @@ pub(crate) async fn download(job: &Job, digest: &str, request: &Request) -> Resu
 
 pub(crate) async fn reserve(job: &Job, uploads: &Uploads, request: &mut Request) -> Result<Response, Error> {
     job.check_may_save()?;
-    let Reserve { key, version, cache_size } = request.json().await?;
-    let (version, size) = (version_of(&version), cache_size.unwrap_or(0));
+    let ReserveRequest { key, version, cache_size } = request.json().await?;
+    let (version, size) = (hash_version(&version), cache_size.unwrap_or(0));
     key::check(&key)?;
     if exists(job, &key, version) {
         return Err(Error::Exists(format!("the cache {key:?}")));
@@ -132,7 +139,7 @@ pub(crate) async fn add_chunk(
     limit(job).check(end)?;
     let length = end - start;
     let (file, size) =
-        request.file(job, Limit { most: length, of: "bytes that Content-Range names" }).await?;
+        request.file(job, Limit { max: length, description: "bytes that Content-Range names" }).await?;
     if size != length {
         return Err(Error::Invalid(format!("Content-Range names {length} bytes, but the body has {size}")));
     }

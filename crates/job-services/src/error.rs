@@ -27,7 +27,7 @@ pub(crate) enum Error {
     NotFound(String),
     #[error("{0} already exists")]
     Exists(String),
-    #[error("exceeded the limit of {} {}", .0.most, .0.of)]
+    #[error("exceeded the limit of {} {}", .0.max, .0.description)]
     OverLimit(Limit),
     #[error("cannot use this service until all nodes of the cluster are upgraded")]
     Upgrading,
@@ -45,14 +45,14 @@ pub(crate) enum Error {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limit {
-    pub(crate) most: u64,
+    pub(crate) max: u64,
     /// The unit, what is limited, and the setting.
-    pub(crate) of: &'static str,
+    pub(crate) description: &'static str,
 }
 
 impl Limit {
     pub(crate) fn check(self, amount: u64) -> Result<(), Error> {
-        if amount <= self.most { Ok(()) } else { Err(Error::OverLimit(self)) }
+        if amount <= self.max { Ok(()) } else { Err(Error::OverLimit(self)) }
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn stream(file: Arc<File>, range: Range<u64>) -> ByteStream {
 }
 
 /// Blocking.
-pub(crate) fn digest_of(file: &File) -> io::Result<domain::Digest> {
+pub(crate) fn file_digest(file: &File) -> io::Result<domain::Digest> {
     let mut digest = Sha256::new();
     for piece in pieces(file, file.metadata()?.len()) {
         digest.update(piece?);

@@ -1,4 +1,4 @@
-//! The job that a server works for, and what it may read and write.
+//! The job that a server belongs to, with its permissions and limits.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use storage::caches::CacheAccess;
 use crate::Access;
 use crate::error::Error;
 
-/// The use of a cache only decides what is evicted first, so a job does not wait longer for a leader.
-const MARK_WITHIN: Duration = Duration::from_secs(2);
+/// Recording a cache's use only affects the eviction order, so a job waits at most this long for it.
+const MARK_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Job {
     pub storage: ClusterStorage,
@@ -80,7 +80,7 @@ impl Job {
             key,
             version,
         });
-        if let Ok(Err(error)) = tokio::time::timeout(MARK_WITHIN, mark).await {
+        if let Ok(Err(error)) = tokio::time::timeout(MARK_TIMEOUT, mark).await {
             tracing::debug!(%error, "cannot record the use of a cache");
         }
     }

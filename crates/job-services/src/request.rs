@@ -15,7 +15,7 @@ use tempfile::NamedTempFile;
 use crate::Job;
 use crate::error::{Error, Limit};
 
-const JSON: Limit = Limit { most: 64 * 1024, of: "bytes of JSON in a request" };
+const JSON: Limit = Limit { max: 64 * 1024, description: "bytes of JSON in a request" };
 /// Bytes that are collected for one write to the disk.
 const WRITE_BYTES: usize = 128 * 1024;
 /// How much of an unwanted body is read. Twice the toolkit's chunk.

@@ -28,9 +28,9 @@ const MAX_CONNECTIONS: usize = 256;
 /// Limits the buffers of one connection, and with them the head of a request.
 const BUFFER_BYTES: usize = 128 * 1024;
 /// A connection without a request is closed after this long.
-const IDLE: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Pause after a connection could not be accepted.
-const PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Serves until it is finished or dropped.
 pub struct Server {
@@ -52,7 +52,7 @@ impl Server {
         let (listener, job) = (listen(socket)?, Arc::new(job));
         let (uploads, build) = (Uploads::open(&job.directory)?, Arc::new(BuildCache::new(Arc::clone(&job))));
         let mut tasks = JoinSet::new();
-        tasks.spawn(Arc::clone(&build).keep_storing());
+        tasks.spawn(Arc::clone(&build).store_full_segments());
         let services = Arc::new(Services { job, uploads, build });
         tasks.spawn(accept(listener, Arc::clone(&services)));
         Ok(Self { services, tasks })
@@ -88,7 +88,7 @@ async fn accept(listener: UnixListener, services: Arc<Services>) {
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => drop(connections.spawn(serve(stream, Arc::clone(&services)))),
                 // For example too many open files, which may be temporary.
-                Err(_) => tokio::time::sleep(PAUSE).await,
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
             },
         }
     }
@@ -105,7 +105,10 @@ async fn serve(stream: UnixStream, services: Arc<Services>) {
     });
     let mut http = http1::Builder::new();
     // With `half_close`, a large upload is still stored when its client times out. The retry finds it done.
-    http.half_close(true).max_buf_size(BUFFER_BYTES).timer(TokioTimer::new()).header_read_timeout(IDLE);
+    http.half_close(true)
+        .max_buf_size(BUFFER_BYTES)
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_TIMEOUT);
     if let Err(error) = http.serve_connection(TokioIo::new(stream), answer).await {
         tracing::debug!(attempt = %services.job.attempt, ?error, "a connection of a job failed");
     }
@@ -116,7 +119,7 @@ impl Services {
         let Self { job, uploads, build } = self;
         let (method, uri) = (request.0.method().clone(), request.0.uri().clone());
         let path: Vec<_> = uri.path().split('/').filter(|part| !part.is_empty()).collect();
-        if !secret(request, &path).is_some_and(|secret| job.access.admits(&secret)) {
+        if !secret(request, &path).is_some_and(|secret| job.access.accepts_secret(&secret)) {
             return Err(Error::Unauthenticated);
         }
         match (method.as_str(), &path[..]) {

@@ -18,12 +18,12 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::error::{Error, Limit};
 use crate::lock;
 
-const UPLOADS: Limit = Limit { most: 64, of: "unfinished uploads in one job" };
-pub(crate) const PARTS: Limit = Limit { most: 50_000, of: "parts in one upload" };
+const UPLOADS: Limit = Limit { max: 64, description: "unfinished uploads in one job" };
+pub(crate) const PARTS: Limit = Limit { max: 50_000, description: "parts in one upload" };
 /// Built-in actions number their uploads below this range, and JavaScript rounds numbers above it.
 const IDS: Range<u64> = 1 << 32..1 << 53;
 /// Stored uploads whose ids are remembered for clients that missed the response.
-const REMEMBERED: usize = 1000;
+const MAX_REMEMBERED_IDS: usize = 1000;
 const PURPOSE: &str = "purpose.json";
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub(crate) struct Upload {
     pub(crate) purpose: Purpose,
     directory: PathBuf,
     usage: Mutex<Usage>,
-    turn: Semaphore,
+    exclusive: Semaphore,
 }
 
 #[derive(Default)]
@@ -96,7 +96,7 @@ impl Uploads {
 
     pub(crate) async fn remove(&self, upload: &Upload) {
         lock(&self.open).remove(&upload.id);
-        upload.turn.close();
+        upload.exclusive.close();
         if let Err(error) = tokio::fs::remove_dir_all(&upload.directory).await {
             tracing::debug!(%error, "cannot remove an upload; it is removed with its attempt");
         }
@@ -109,12 +109,12 @@ impl Uploads {
         upload: &Upload,
         store: impl Future<Output = Result<(), Error>>,
     ) -> Result<(), Error> {
-        let Some(_turn) = upload.turn().await else { return Ok(()) };
+        let Some(_guard) = upload.exclusive().await else { return Ok(()) };
         let stored = store.await;
         if stored.is_ok() {
             let mut ids = lock(&self.stored);
             ids.push_front(upload.id);
-            ids.truncate(REMEMBERED);
+            ids.truncate(MAX_REMEMBERED_IDS);
         }
         if !stored.as_ref().is_err_and(Error::is_temporary) {
             self.remove(upload).await;
@@ -125,7 +125,7 @@ impl Uploads {
 
 impl Upload {
     fn new(id: u64, purpose: Purpose, directory: PathBuf) -> Self {
-        Self { id, purpose, directory, usage: Mutex::default(), turn: Semaphore::new(1) }
+        Self { id, purpose, directory, usage: Mutex::default(), exclusive: Semaphore::new(1) }
     }
 
     /// None if the node stopped while it created or removed the upload. Blocking.
@@ -142,8 +142,8 @@ impl Upload {
     }
 
     /// Waits until no other request works on the whole upload. None if it was removed meanwhile.
-    pub(crate) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        self.turn.acquire().await.ok()
+    pub(crate) async fn exclusive(&self) -> Option<SemaphorePermit<'_>> {
+        self.exclusive.acquire().await.ok()
     }
 
     /// Adds or replaces a part. The limit is for all parts together.

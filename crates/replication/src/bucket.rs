@@ -20,11 +20,11 @@ const FOLDER: &str = "blobs";
 const SUMS: &str = ".sums";
 const OWNER: &str = "cluster";
 
-fn name_of(blob: Blob) -> String {
+fn object_name(blob: Blob) -> String {
     format!("{FOLDER}/{}", hex::encode(blob.digest))
 }
 
-fn digest_of(object: &Object) -> Option<Digest> {
+fn parse_digest(object: &Object) -> Option<Digest> {
     let name = object.name.strip_prefix(FOLDER)?.strip_prefix('/')?;
     hex::FromHex::from_hex(name.strip_suffix(SUMS).unwrap_or(name)).ok()
 }
@@ -53,11 +53,11 @@ impl ClusterStorage {
     /// Copies a blob from this node to the bucket.
     pub(crate) async fn upload(&self, blob: Blob) -> io::Result<()> {
         let (bucket, blobs) = (self.own_bucket().await?, self.parts.blobs.clone());
-        let bytes = self.read_here(blob, 0..blob.size).await?;
-        bucket.put_stream(&name_of(blob), blob.size, bytes).await?;
+        let bytes = self.read_local(blob, 0..blob.size).await?;
+        bucket.put_stream(&object_name(blob), blob.size, bytes).await?;
         if Sums::of_small(blob).is_none() {
             let sums = blocking(move || blobs.sums(blob)).await?;
-            bucket.put(&(name_of(blob) + SUMS), sums.encode().into()).await?;
+            bucket.put(&(object_name(blob) + SUMS), sums.encode().into()).await?;
         }
         Ok(())
     }
@@ -65,7 +65,7 @@ impl ClusterStorage {
     async fn sums_in_bucket(&self, blob: Blob) -> io::Result<Sums> {
         match Sums::of_small(blob) {
             Some(sums) => Ok(sums),
-            None => Sums::decode(blob, &self.bucket()?.get(&(name_of(blob) + SUMS)).await?)
+            None => Sums::decode(blob, &self.bucket()?.get(&(object_name(blob) + SUMS)).await?)
                 .ok_or_else(|| damaged(blob)),
         }
     }
@@ -75,7 +75,7 @@ impl ClusterStorage {
         let Some(whole) = sums.blocks_of(&range).reduce(|first, last| first.start..last.end) else {
             return Ok(futures::stream::empty().boxed());
         };
-        let mut reader = StreamReader::new(self.bucket()?.get_range(&name_of(blob), whole).await?);
+        let mut reader = StreamReader::new(self.bucket()?.get_range(&object_name(blob), whole).await?);
         let verified = async_stream::try_stream! {
             for block in sums.blocks_of(&range) {
                 let length = block.end - block.start;
@@ -90,7 +90,7 @@ impl ClusterStorage {
     /// Checks that the bucket has a blob, without reading it.
     pub(crate) async fn check_bucket(&self, blob: Blob) -> io::Result<()> {
         self.sums_in_bucket(blob).await?;
-        let object = self.own_bucket().await?.head(&name_of(blob)).await?;
+        let object = self.own_bucket().await?.head(&object_name(blob)).await?;
         if object.size == blob.size { Ok(()) } else { Err(damaged(blob)) }
     }
 
@@ -100,7 +100,7 @@ impl ClusterStorage {
         let (bucket, replica) = (self.own_bucket().await?, &self.parts.replica);
         let is_garbage = |object: &Object| {
             object.written_at.elapsed().is_ok_and(|age| age >= min_age)
-                && digest_of(object).is_some_and(|digest| !replica.state().copies.contains(&digest))
+                && parse_digest(object).is_some_and(|digest| !replica.state().copies.contains(&digest))
         };
         let (mut objects, mut deleted) = (bucket.list(FOLDER), 0);
         while let Some(object) = objects.try_next().await? {

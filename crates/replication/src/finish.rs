@@ -10,16 +10,16 @@ use tokio::time::Instant;
 
 use crate::ClusterStorage;
 use crate::metrics::FINISHED_WITHOUT_COPIES;
-use crate::spread::{AT_ONCE, Spread};
+use crate::replicate::{MAX_CONCURRENT_COPIES, ReplicationResult};
 
 /// Pause before nodes that failed are asked again.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl ClusterStorage {
     /// Seals the log of an attempt and waits for the copies of all its output. Returns the command that reports
     /// the end, with a warning if copies are still missing after `copy_timeout`.
     pub async fn finish(&self, end: AttemptReport) -> Command {
-        let Some(mut blobs) = self.output_of(&end) else { return Command::Report(end) };
+        let Some(mut blobs) = self.output_blobs(&end) else { return Command::Report(end) };
         let deadline = Instant::now() + self.copy_timeout();
         let (mut copies, mut failures) = (Vec::new(), BTreeSet::new());
         let log = self.seal_own_log(end.attempt).await.unwrap_or_else(|error| {
@@ -27,10 +27,11 @@ impl ClusterStorage {
             None
         });
         blobs.extend(log.map(|log| log.blob));
-        let mut all =
-            stream::iter(blobs).map(|blob| self.spread_until(blob, deadline)).buffer_unordered(AT_ONCE);
+        let mut all = stream::iter(blobs)
+            .map(|blob| self.replicate_until(blob, deadline))
+            .buffer_unordered(MAX_CONCURRENT_COPIES);
         while let Some(spread) = all.next().await {
-            copies.extend(spread.made);
+            copies.extend(spread.created);
             failures.extend(spread.failures);
         }
         let warning = if failures.is_empty() { String::new() } else { self.warn(&end, failures) };
@@ -38,7 +39,7 @@ impl ClusterStorage {
     }
 
     /// The artifacts and caches of an attempt. None if its end does not wait for copies.
-    fn output_of(&self, end: &AttemptReport) -> Option<BTreeSet<Blob>> {
+    fn output_blobs(&self, end: &AttemptReport) -> Option<BTreeSet<Blob>> {
         let state = self.parts.replica.state();
         let Progress::Finished { artifacts: files, .. } = &end.what else { return None };
         let attempt =
@@ -59,22 +60,22 @@ impl ClusterStorage {
     }
 
     /// The result has failures only if copies are missing.
-    async fn spread_until(&self, blob: Blob, deadline: Instant) -> Spread {
-        let mut last = Spread::default();
+    async fn replicate_until(&self, blob: Blob, deadline: Instant) -> ReplicationResult {
+        let mut last = ReplicationResult::default();
         loop {
             let Ok(spread) = tokio::time::timeout_at(deadline, self.spread(blob)).await else { break };
             let state = self.parts.replica.state();
             if Replicas::new(&state, self.replicas(&state)).survive_a_loss(&spread.places) {
-                return Spread { failures: Vec::new(), ..spread };
+                return ReplicationResult { failures: Vec::new(), ..spread };
             }
             if !spread.is_transient && !spread.failures.is_empty() {
                 return spread;
             }
             last = spread;
-            if Instant::now() + PAUSE >= deadline {
+            if Instant::now() + RETRY_DELAY >= deadline {
                 break;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         let timeout = common::duration::format(self.copy_timeout().as_millis() as u64);
         last.failures.push(format!("timed out after {timeout} (storage.copy_timeout_ms)"));

@@ -8,9 +8,9 @@ use raft_store::ProposeError;
 use crate::ClusterStorage;
 
 /// How long a change waits for a leader.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause before a change is proposed again.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
 pub enum IndexError {
@@ -18,7 +18,7 @@ pub enum IndexError {
     Refused(#[from] Refusal),
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    #[error("timed out waiting {} for a leader of the cluster", common::duration::format(PATIENCE.as_millis() as u64))]
+    #[error("timed out waiting {} for a leader of the cluster", common::duration::format(LEADER_TIMEOUT.as_millis() as u64))]
     TimedOut,
 }
 
@@ -49,16 +49,17 @@ impl ClusterStorage {
     pub async fn change(&self, command: Command) -> Result<(), IndexError> {
         let replica = &self.parts.replica;
         let change = async {
-            if let Reply::Refused(refusal) = with_a_leader(|| replica.propose(command.clone())).await? {
+            if let Reply::Refused(refusal) = retry_without_leader(|| replica.propose(command.clone())).await?
+            {
                 return Err(refusal.into());
             }
-            Ok(with_a_leader(|| replica.current()).await?)
+            Ok(retry_without_leader(|| replica.current()).await?)
         };
-        tokio::time::timeout(PATIENCE, change).await.unwrap_or(Err(IndexError::TimedOut))
+        tokio::time::timeout(LEADER_TIMEOUT, change).await.unwrap_or(Err(IndexError::TimedOut))
     }
 }
 
-async fn with_a_leader<T, F>(ask: impl Fn() -> F) -> Result<T, ProposeError>
+async fn retry_without_leader<T, F>(ask: impl Fn() -> F) -> Result<T, ProposeError>
 where
     F: Future<Output = Result<T, ProposeError>>,
 {
@@ -67,6 +68,6 @@ where
             Err(ProposeError::Unavailable | ProposeError::Unknown) => {}
             answer => return answer,
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

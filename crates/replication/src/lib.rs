@@ -1,18 +1,18 @@
 //! Keeps copies of logs, artifacts and caches on several nodes or in a bucket, and reads them from wherever
 //! they are (docs/adr/0025).
 
+mod blob_server;
 mod bucket;
 pub mod buckets;
 pub mod bulk;
 mod finish;
 mod index;
-mod keeper;
 mod locks;
 pub mod logs;
+mod maintenance;
 pub mod metrics;
 mod read;
-mod shelf;
-mod spread;
+mod replicate;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +30,12 @@ use tokio::time::Instant;
 pub use index::IndexError;
 pub use survey::{AtRisk, Health};
 
-/// A place that has not begun to answer after this long is passed over, if there is another one.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// The next replica is tried if one has not begun to answer after this long.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A place that did not answer is asked last for this long. By then the cluster knows whether a node is lost.
-const SUSPECT_FOR: Duration = Duration::from_secs(30);
+const SUSPECT_DURATION: Duration = Duration::from_secs(30);
 
-/// What the storage of one node is made of.
+/// The stores and settings of one node's storage.
 pub struct Parts {
     pub node: NodeId,
     pub replica: SharedReplica,
@@ -64,7 +64,7 @@ pub struct ClusterStorage {
 struct Activity {
     /// When each place last failed to answer.
     failures: Mutex<BTreeMap<Place, Instant>>,
-    /// The size that each node had no room for, since the last survey began.
+    /// The blob size that each node refused for lack of disk space, since the last survey began.
     refused: Mutex<BTreeMap<NodeId, u64>>,
     /// Blobs that are being fetched, and blobs that are being given to others.
     fetching: locks::Locks,
@@ -127,19 +127,19 @@ impl ClusterStorage {
 
     /// How many copies must remain when this node gives up its own. None if it may give up none.
     fn replicas_to_keep(&self, state: &ClusterState) -> Option<u8> {
-        let may_delete = state.may_delete_by(&settings::REPLICAS) && self.has_the_agreed_bucket(state);
+        let may_delete = state.may_delete_by(&settings::REPLICAS) && self.uses_agreed_bucket(state);
         may_delete.then(|| self.parts.replicas.max(state.largest(&settings::REPLICAS) as u8))
     }
 
     /// Also true if neither this node nor the cluster has a bucket.
-    fn has_the_agreed_bucket(&self, state: &ClusterState) -> bool {
+    fn uses_agreed_bucket(&self, state: &ClusterState) -> bool {
         state.may_delete_by(&settings::BUCKET) && !state.deviates(self.parts.node, &settings::BUCKET)
     }
 
     /// Whether this node moves blobs to its bucket. Other nodes could not read them from one that only it has.
     #[must_use]
     pub fn uses_bucket(&self, state: &ClusterState) -> bool {
-        self.parts.bucket.is_some() && (state.release < Release::THIRD || self.has_the_agreed_bucket(state))
+        self.parts.bucket.is_some() && (state.release < Release::THIRD || self.uses_agreed_bucket(state))
     }
 
     /// How long the end of an attempt waits for the copies of its output.
@@ -154,7 +154,7 @@ impl ClusterStorage {
         *lock(&self.activity.surveyed)
     }
 
-    fn here(&self) -> Place {
+    fn local_place(&self) -> Place {
         Place::Node(self.parts.node)
     }
 
@@ -163,7 +163,7 @@ impl ClusterStorage {
     }
 
     fn is_suspect(&self, place: Place) -> bool {
-        lock(&self.activity.failures).get(&place).is_some_and(|at| at.elapsed() < SUSPECT_FOR)
+        lock(&self.activity.failures).get(&place).is_some_and(|at| at.elapsed() < SUSPECT_DURATION)
     }
 
     /// The name of a place in messages.

@@ -10,14 +10,14 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 pub(crate) struct Locks(std::sync::Mutex<BTreeMap<Digest, Weak<Mutex<()>>>>);
 
 impl Locks {
-    pub(crate) async fn turn(&self, digest: Digest) -> OwnedMutexGuard<()> {
-        let turn = {
+    pub(crate) async fn acquire(&self, digest: Digest) -> OwnedMutexGuard<()> {
+        let acquire = {
             let mut all = crate::lock(&self.0);
-            all.retain(|_, turn| turn.strong_count() > 0);
-            let turn = all.get(&digest).and_then(Weak::upgrade).unwrap_or_default();
-            all.insert(digest, Arc::downgrade(&turn));
-            turn
+            all.retain(|_, acquire| acquire.strong_count() > 0);
+            let acquire = all.get(&digest).and_then(Weak::upgrade).unwrap_or_default();
+            all.insert(digest, Arc::downgrade(&acquire));
+            acquire
         };
-        turn.lock_owned().await
+        acquire.lock_owned().await
     }
 }

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use storage::blobs::{ByteStream, Source, blocking, damaged};
 
 use crate::bulk::{FetchError, Wanted};
-use crate::{ANSWER_WITHIN, ClusterStorage};
+use crate::{ClusterStorage, FAILOVER_TIMEOUT};
 
 impl Source for ClusterStorage {
     /// Returns once the first bytes have arrived. A whole blob is also checked against its digest.
@@ -21,9 +21,9 @@ impl Source for ClusterStorage {
         async move {
             let range = range.start..range.end.min(blob.size);
             let digest = (range == (0..blob.size)).then(Sha256::new);
-            let mut places = self.others_with(blob);
-            places.push_front(self.here());
-            Reading { digest, ..Reading::new(self, blob, range, places) }.start().await
+            let mut places = self.remote_places(blob);
+            places.push_front(self.local_place());
+            BlobReader { digest, ..BlobReader::new(self, blob, range, places) }.start().await
         }
         .boxed()
     }
@@ -39,16 +39,16 @@ impl ClusterStorage {
 
     /// Copies a blob to this node unless it is here and undamaged. Asks `first` before the listed places.
     pub(crate) async fn fetch(&self, blob: Blob, first: Option<NodeId>) -> io::Result<()> {
-        let _turn = self.activity.fetching.turn(blob.digest).await;
+        let _guard = self.activity.fetching.acquire(blob.digest).await;
         if self.has(blob).await {
             return Ok(());
         }
-        let mut places = self.others_with(blob);
+        let mut places = self.remote_places(blob);
         if let Some(first) = first.map(Place::Node) {
             places.retain(|place| *place != first);
             places.push_front(first);
         }
-        let bytes = Reading::new(self, blob, 0..blob.size, places).start().await?;
+        let bytes = BlobReader::new(self, blob, 0..blob.size, places).start().await?;
         self.parts.blobs.receive(blob, bytes).await
     }
 
@@ -59,30 +59,36 @@ impl ClusterStorage {
     }
 
     /// The other places to ask for a blob, best first.
-    fn others_with(&self, blob: Blob) -> VecDeque<Place> {
+    fn remote_places(&self, blob: Blob) -> VecDeque<Place> {
         let state = self.parts.replica.state();
         let mut places = state.places(&blob.digest).to_vec();
         if !state.keeps_copies() {
-            let made =
-                state.files_and_caches().filter(|(made, node)| *made == blob && state.nodes.contains(node));
-            places.extend(made.map(|(_, node)| Place::Node(node)));
+            let created = state
+                .files_and_caches()
+                .filter(|(created, node)| *created == blob && state.nodes.contains(node));
+            places.extend(created.map(|(_, node)| Place::Node(node)));
         }
         if places.is_empty() {
             // After a reseed or a restore, any node may have the disk of a removed one.
             places.extend(state.nodes.iter().map(|(id, _)| Place::Node(*id)));
         }
-        places.retain(|place| *place != self.here());
+        places.retain(|place| *place != self.local_place());
         places.sort_by_cached_key(|place| (!state.is_live(*place), self.is_suspect(*place), *place));
         places.dedup();
         places.into()
     }
 
     /// Reads this node's copy, and has it mended if it is bad.
-    pub(crate) async fn read_here(&self, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
-        self.watched(blob, self.here(), self.parts.blobs.read(blob, range).await)
+    pub(crate) async fn read_local(&self, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
+        self.track_failures(blob, self.local_place(), self.parts.blobs.read(blob, range).await)
     }
 
-    fn watched(&self, blob: Blob, place: Place, read: io::Result<ByteStream>) -> io::Result<ByteStream> {
+    fn track_failures(
+        &self,
+        blob: Blob,
+        place: Place,
+        read: io::Result<ByteStream>,
+    ) -> io::Result<ByteStream> {
         let storage = self.clone();
         let failed = move |error: &io::Error| {
             if place == Place::Bucket && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
@@ -97,8 +103,8 @@ impl ClusterStorage {
 
     async fn read_at(&self, place: Place, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
         let node = match place {
-            Place::Bucket => return self.watched(blob, place, self.read_bucket(blob, range).await),
-            Place::Node(node) if node == self.parts.node => return self.read_here(blob, range).await,
+            Place::Bucket => return self.track_failures(blob, place, self.read_bucket(blob, range).await),
+            Place::Node(node) if node == self.parts.node => return self.read_local(blob, range).await,
             Place::Node(node) => node,
         };
         if self.parts.replica.state().keeps_copies() {
@@ -130,7 +136,7 @@ pub(crate) fn yielding(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 's
     pieces.then(|piece| tokio::task::yield_now().map(|()| piece)).boxed()
 }
 
-struct Reading {
+struct BlobReader {
     storage: ClusterStorage,
     blob: Blob,
     /// What is not read yet.
@@ -143,22 +149,22 @@ struct Reading {
     failures: Vec<String>,
 }
 
-impl Reading {
+impl BlobReader {
     fn new(storage: &ClusterStorage, blob: Blob, rest: Range<u64>, places: VecDeque<Place>) -> Self {
         Self { storage: storage.clone(), blob, rest, places, open: None, digest: None, failures: Vec::new() }
     }
 
     async fn start(mut self) -> io::Result<ByteStream> {
         let first = self.next().await?;
-        let rest = stream::try_unfold(self, |mut reading| async move {
-            Ok(reading.next().await?.map(|piece| (piece, reading)))
+        let rest = stream::try_unfold(self, |mut reader| async move {
+            Ok(reader.next().await?.map(|piece| (piece, reader)))
         });
         Ok(yielding(stream::iter(first.map(Ok)).chain(rest)))
     }
 
     async fn next(&mut self) -> io::Result<Option<Bytes>> {
         while !self.rest.is_empty() {
-            let Some(place) = self.places.front().copied() else { return Err(self.nowhere()) };
+            let Some(place) = self.places.front().copied() else { return Err(self.not_found_error()) };
             match self.next_at(place).await {
                 Ok(piece) if piece.is_empty() => {}
                 Ok(piece) => return self.accept(piece).await.map(Some),
@@ -186,13 +192,14 @@ impl Reading {
 
     /// A node that hangs is asked again after the others, and then gets the full time.
     async fn open_at(&mut self, place: Place) -> io::Result<ByteStream> {
-        let hurry = self.places.len() > 1 && place != self.storage.here() && !self.storage.is_suspect(place);
+        let can_fail_over =
+            self.places.len() > 1 && place != self.storage.local_place() && !self.storage.is_suspect(place);
         tokio::select! {
             open = self.storage.read_at(place, self.blob, self.rest.clone()) => open,
-            () = tokio::time::sleep(ANSWER_WITHIN), if hurry => {
+            () = tokio::time::sleep(FAILOVER_TIMEOUT), if can_fail_over => {
                 self.storage.suspect(place);
                 self.places.push_back(place);
-                Err(FetchError::TimedOut(ANSWER_WITHIN).into())
+                Err(FetchError::TimedOut(FAILOVER_TIMEOUT).into())
             }
         }
     }
@@ -210,7 +217,7 @@ impl Reading {
         Ok(piece)
     }
 
-    fn nowhere(&self) -> io::Error {
+    fn not_found_error(&self) -> io::Error {
         match self.failures.is_empty() {
             true => io::Error::new(ErrorKind::NotFound, "no node has a copy any more"),
             false => io::Error::other(format!("cannot read any copy ({})", self.failures.join("; "))),

@@ -33,7 +33,7 @@ pub struct AtRisk {
 
 /// What one node must do.
 #[derive(Debug, Default)]
-pub(crate) struct Duties {
+pub(crate) struct SurveyTasks {
     /// Blobs that lack copies. The first node that has one makes the others.
     pub(crate) spread: Vec<Blob>,
     /// Copies here that are not needed.
@@ -111,25 +111,25 @@ impl ClusterStorage {
         let replicas = Replicas::new(state, self.replicas(state));
         for blob in state.used_blobs() {
             let places = state.places(&blob.digest);
-            if places.contains(&self.here()) || !replicas.are_enough(places) {
+            if places.contains(&self.local_place()) || !replicas.are_enough(places) {
                 garbage.remove(&blob.digest);
             }
         }
     }
 
-    pub(crate) fn duties(&self, state: &ClusterState) -> Duties {
-        let (replicas, mut duties) = (Replicas::new(state, self.replicas(state)), Duties::default());
+    pub(crate) fn duties(&self, state: &ClusterState) -> SurveyTasks {
+        let (replicas, mut duties) = (Replicas::new(state, self.replicas(state)), SurveyTasks::default());
         let uses_bucket = self.uses_bucket(state);
         let kept = self.replicas_to_keep(state).map(|keep| Replicas::new(state, keep));
         for (blob, places) in blobs(state) {
             let first = places.iter().copied().find(|place| state.is_live(*place));
-            if !places.contains(&self.here()) {
+            if !places.contains(&self.local_place()) {
                 duties.unavailable.extend(first.is_none().then_some(blob));
                 continue;
             }
             duties.stored_bytes += blob.size;
             if lacks_copies(uses_bucket, &replicas, places) {
-                duties.spread.extend((first == Some(self.here())).then_some(blob));
+                duties.spread.extend((first == Some(self.local_place())).then_some(blob));
             } else if kept.and_then(|kept| kept.surplus(&blob.digest, places)) == Some(self.parts.node) {
                 duties.surplus.push(blob);
             }
@@ -139,7 +139,10 @@ impl ClusterStorage {
 
     /// The copies that the state lists on this node.
     pub(crate) fn own_blobs(&self, state: &ClusterState) -> Vec<Blob> {
-        blobs(state).filter(|(_, places)| places.contains(&self.here())).map(|(blob, _)| blob).collect()
+        blobs(state)
+            .filter(|(_, places)| places.contains(&self.local_place()))
+            .map(|(blob, _)| blob)
+            .collect()
     }
 }
 

@@ -18,7 +18,7 @@ use rustix::io::Errno;
 pub use remove::{remove_at, remove_tree, remove_tree_until};
 
 /// Maximum number of directories that one walk or removal keeps open.
-const OPEN_AT_ONCE: usize = 32;
+const MAX_OPEN_DIRECTORIES: usize = 32;
 /// Maximum length of a path below the root of a walk, in bytes: the system accepts no longer one.
 pub const MAX_PATH_BYTES: usize = 4095;
 /// Maximum total size of the paths of directories that a walk has found but not yet entered, in bytes.
@@ -99,7 +99,7 @@ pub fn walk<E: From<Error>>(
             false => open_beneath(root, &path, DIRECTORY),
         };
         let mut open = vec![at(&path, first.and_then(|fd| Ok(Dir::new(fd)?)))?];
-        while let (room, Some(directory)) = (open.len() < OPEN_AT_ONCE, open.last_mut()) {
+        while let (can_descend, Some(directory)) = (open.len() < MAX_OPEN_DIRECTORIES, open.last_mut()) {
             let Some(entry) = directory.read() else {
                 open.pop();
                 path.pop();
@@ -107,12 +107,12 @@ pub fn walk<E: From<Error>>(
             };
             let entry = at(&path, entry.map_err(io::Error::from))?;
             let name = entry.file_name();
-            if is_dots(name) {
+            if is_dot_entry(name) {
                 continue;
             }
             path.push(OsStr::from_bytes(name.to_bytes()));
             let fd = at(&path, directory.fd().map_err(io::Error::from))?;
-            let kind = at(&path, kind_of(fd, name, entry.file_type()))?;
+            let kind = at(&path, entry_type(fd, name, entry.file_type()))?;
             let enter = visit(&Entry { directory: fd, name, path: &path, kind })?;
             if kind != FileType::Directory || !enter {
                 path.pop();
@@ -124,7 +124,7 @@ pub fn walk<E: From<Error>>(
                     Error::TooMuch { what: "the length of a path in bytes", limit: MAX_PATH_BYTES }.into()
                 );
             }
-            if room {
+            if can_descend {
                 let next = openat(fd, name, DIRECTORY, Mode::empty()).and_then(Dir::new);
                 open.push(at(&path, next.map_err(io::Error::from))?);
                 continue;
@@ -145,12 +145,12 @@ fn at<T>(path: &Path, result: io::Result<T>) -> Result<T, Error> {
     result.map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
-fn is_dots(name: &CStr) -> bool {
+fn is_dot_entry(name: &CStr) -> bool {
     matches!(name.to_bytes(), b"." | b"..")
 }
 
 /// Some file systems do not report an entry's type in a listing.
-fn kind_of(directory: BorrowedFd<'_>, name: &CStr, listed: FileType) -> io::Result<FileType> {
+fn entry_type(directory: BorrowedFd<'_>, name: &CStr, listed: FileType) -> io::Result<FileType> {
     if listed != FileType::Unknown {
         return Ok(listed);
     }

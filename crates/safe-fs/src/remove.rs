@@ -9,11 +9,11 @@ use std::path::Path;
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, openat, renameat, unlinkat};
 use rustix::io::Errno;
 
-use super::{DIRECTORY, OPEN_AT_ONCE, is_dots};
+use super::{DIRECTORY, MAX_OPEN_DIRECTORIES, is_dot_entry};
 
 /// How often to read a directory again that is not empty after everything found in it was removed. More than
 /// a few times means that someone keeps writing into it.
-const LOOKS: usize = 16;
+const MAX_RESCANS: usize = 16;
 
 /// Removes `path` if it exists. Its parent directory must be trusted. Blocking.
 pub fn remove_tree(path: &Path) -> io::Result<()> {
@@ -35,7 +35,7 @@ pub fn remove_tree_until(path: &Path, stop: &dyn Fn() -> bool) -> io::Result<()>
 
 /// Removes the entry with this name from a directory, if it exists. Blocking.
 ///
-/// At most [`OPEN_AT_ONCE`] levels are kept open. Directories below that are moved up into the outermost one,
+/// At most [`MAX_OPEN_DIRECTORIES`] levels are kept open. Directories below that are moved up into the outermost one,
 /// each only once, and removed there. Root can ignore permissions; for other users, their own directories are
 /// made writable first.
 pub fn remove_at(parent: BorrowedFd<'_>, name: &CStr) -> io::Result<()> {
@@ -61,7 +61,7 @@ struct Level {
     directory: Dir,
     /// Name in the parent level.
     name: CString,
-    looks: usize,
+    rescans: usize,
 }
 
 struct Removal<'a> {
@@ -73,7 +73,7 @@ struct Removal<'a> {
 
 impl Removal<'_> {
     /// The parent of the innermost directory when `levels` directories are open.
-    fn above(&self, levels: usize) -> io::Result<BorrowedFd<'_>> {
+    fn parent_fd(&self, levels: usize) -> io::Result<BorrowedFd<'_>> {
         Ok(match levels.checked_sub(1).and_then(|level| self.open.get(level)) {
             Some(level) => level.directory.fd()?,
             None => self.parent,
@@ -87,21 +87,25 @@ impl Removal<'_> {
             Some(entry) => {
                 let entry = entry?;
                 let name = entry.file_name();
-                if is_dots(name) || unlink(level.directory.fd()?, name)? {
+                if is_dot_entry(name) || unlink(level.directory.fd()?, name)? {
                     return Ok(());
                 }
-                if self.open.len() < OPEN_AT_ONCE { self.enter(name.to_owned()) } else { self.move_up(name) }
+                if self.open.len() < MAX_OPEN_DIRECTORIES {
+                    self.enter(name.to_owned())
+                } else {
+                    self.move_up(name)
+                }
             }
             None => self.leave(),
         }
     }
 
     fn enter(&mut self, name: CString) -> io::Result<()> {
-        let above = self.above(self.open.len())?;
-        allow(above, &name);
-        let opened = openat(above, &name, DIRECTORY, Mode::empty());
+        let parent_fd = self.parent_fd(self.open.len())?;
+        make_writable(parent_fd, &name);
+        let opened = openat(parent_fd, &name, DIRECTORY, Mode::empty());
         match opened {
-            Ok(fd) => self.open.push(Level { directory: Dir::new(fd)?, name, looks: 0 }),
+            Ok(fd) => self.open.push(Level { directory: Dir::new(fd)?, name, rescans: 0 }),
             // Someone has replaced the directory. If something is still there, the next read of the parent
             // finds it.
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => {}
@@ -113,15 +117,15 @@ impl Removal<'_> {
     /// Moves a directory from the innermost level to the outermost.
     fn move_up(&mut self, name: &CStr) -> io::Result<()> {
         loop {
-            let (from, to) = (self.above(self.open.len())?, self.above(1)?);
-            allow(from, name);
+            let (from, to) = (self.parent_fd(self.open.len())?, self.parent_fd(1)?);
+            make_writable(from, name);
             let moved = renameat(from, name, to, format!(".removed-{}", self.moved));
             self.moved += 1;
             match moved {
                 Ok(()) => {
                     // The outermost directory has a new entry.
                     if let Some(outermost) = self.open.first_mut() {
-                        outermost.looks = 0;
+                        outermost.rescans = 0;
                     }
                     return Ok(());
                 }
@@ -136,11 +140,11 @@ impl Removal<'_> {
     /// Removes the innermost directory after all its entries were handled. Reads it again if it is not empty.
     fn leave(&mut self) -> io::Result<()> {
         let Some(mut level) = self.open.pop() else { return Ok(()) };
-        match unlinkat(self.above(self.open.len())?, &level.name, AtFlags::REMOVEDIR) {
+        match unlinkat(self.parent_fd(self.open.len())?, &level.name, AtFlags::REMOVEDIR) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
-            Err(Errno::NOTEMPTY | Errno::EXIST) if level.looks < LOOKS => {
+            Err(Errno::NOTEMPTY | Errno::EXIST) if level.rescans < MAX_RESCANS => {
                 level.directory.rewind();
-                level.looks += 1;
+                level.rescans += 1;
                 self.open.push(level);
                 Ok(())
             }
@@ -160,7 +164,7 @@ fn unlink(directory: BorrowedFd<'_>, name: &CStr) -> io::Result<bool> {
 
 /// Makes a directory of this process's user writable, so that it can be emptied and moved. Root does not need
 /// this.
-fn allow(parent: BorrowedFd<'_>, name: &CStr) {
+fn make_writable(parent: BorrowedFd<'_>, name: &CStr) {
     if rustix::process::geteuid().is_root() {
         return;
     }

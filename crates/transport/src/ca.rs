@@ -37,7 +37,7 @@ pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
 /// the cluster.
 pub fn init(dir: &Path) -> Result<(), Error> {
     let (certificate_path, key_path) = (dir.join("ca.pem"), dir.join("ca-key.pem"));
-    none_exists([&certificate_path, &key_path])?;
+    check_absent([&certificate_path, &key_path])?;
     let key = KeyPair::generate().map_err(issue_error)?;
     let mut params = CertificateParams::new(Vec::new()).map_err(issue_error)?;
     params.distinguished_name.push(DnType::CommonName, "Troupe cluster CA");
@@ -61,7 +61,7 @@ pub fn init(dir: &Path) -> Result<(), Error> {
 /// See [`Signer::load`] and [`install`]. Nothing is written after an error of either.
 pub fn issue(ca_dir: &Path, out: &Path, name: &PeerName, days: i64) -> Result<Files, Error> {
     let files = files(out, name);
-    none_exists([&files.cert, &files.key])?;
+    check_absent([&files.cert, &files.key])?;
     let signer = Signer::load(&ca_dir.join("ca.pem"), &ca_dir.join("ca-key.pem"))?;
     let request = request(name)?;
     let certificate = signer.sign(&request.csr_pem, name, days)?;
@@ -107,7 +107,7 @@ pub fn install(
     ca_pem: &str,
 ) -> Result<Files, Error> {
     let files = files(out, name);
-    none_exists([&files.cert, &files.key])?;
+    check_absent([&files.cert, &files.key])?;
     fs::create_dir_all(out).map_err(|source| Error::File {
         action: "create",
         path: out.to_owned(),
@@ -138,7 +138,7 @@ fn set_validity(params: &mut CertificateParams, days: i64) {
 
 /// Checks before anything is written, so that no half of a pair is left behind. A dangling symbolic link
 /// counts as existing.
-fn none_exists(paths: [&Path; 2]) -> Result<(), Error> {
+fn check_absent(paths: [&Path; 2]) -> Result<(), Error> {
     for path in paths {
         match fs::symlink_metadata(path) {
             Ok(_) => return Err(Error::Exists { path: path.to_owned() }),

@@ -50,12 +50,12 @@ impl Dialer {
             .map_err(|source| Error::Handshake { addr: addr.to_owned(), source })?;
         let (_, session) = stream.get_ref();
         let Some((_, version)) = session.alpn_protocol().and_then(parse) else {
-            let ours = self.identity.spoken(protocol);
+            let ours = self.identity.supported_versions(protocol);
             return Err(refusal::read(addr, stream.into(), protocol.as_str(), ours).await);
         };
         let certificate = session.peer_certificates().and_then(|chain| chain.first());
         let peer = certificate
-            .and_then(|der| PeerName::of_certificate(der))
+            .and_then(|der| PeerName::from_certificate(der))
             .ok_or_else(|| Error::Nameless { addr: addr.to_owned() })?;
         match expect {
             Some(expected) if *expected != peer => Err(Error::WrongPeer {

@@ -10,23 +10,23 @@ use tokio_util::sync::CancellationToken;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::Error;
-use crate::pem::{bad, certificates, private_key};
-use crate::rotation::{self, Renewable, Stamp};
+use crate::pem::{bad_file, certificates, private_key};
+use crate::rotation::{self, FileStamp, Renewable};
 
 /// A certificate with its key. Clones share the loaded files.
 #[derive(Debug, Clone)]
 pub struct HttpsCertificate {
     cert: PathBuf,
     key: PathBuf,
-    loaded: Arc<RwLock<Loaded>>,
+    loaded: Arc<RwLock<LoadedCertificate>>,
 }
 
 #[derive(Debug, Clone)]
-struct Loaded {
+struct LoadedCertificate {
     server: Arc<ServerConfig>,
     begins: SystemTime,
     expires: SystemTime,
-    stamp: Stamp,
+    stamp: FileStamp,
 }
 
 impl HttpsCertificate {
@@ -56,7 +56,7 @@ impl HttpsCertificate {
         rotation::watch(self, every, now, stop).await;
     }
 
-    fn loaded(&self) -> Loaded {
+    fn loaded(&self) -> LoadedCertificate {
         self.loaded.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -68,7 +68,7 @@ impl Renewable for HttpsCertificate {
         vec![&self.cert, &self.key]
     }
 
-    fn in_use(&self) -> (Stamp, SystemTime) {
+    fn in_use(&self) -> (FileStamp, SystemTime) {
         let loaded = self.loaded();
         (loaded.stamp, loaded.expires)
     }
@@ -76,39 +76,42 @@ impl Renewable for HttpsCertificate {
     fn renew(&self) -> Result<(), Error> {
         let (loaded, now) = (load(&self.cert, &self.key)?, SystemTime::now());
         if loaded.expires <= now {
-            return Err(bad(&self.cert, "the certificate has expired"));
+            return Err(bad_file(&self.cert, "the certificate has expired"));
         }
         if now < loaded.begins {
-            return Err(bad(&self.cert, "the certificate is not valid yet"));
+            return Err(bad_file(&self.cert, "the certificate is not valid yet"));
         }
         *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(())
     }
 }
 
-fn load(cert: &Path, key: &Path) -> Result<Loaded, Error> {
-    let stamp = Stamp::of(&[cert, key]);
+fn load(cert: &Path, key: &Path) -> Result<LoadedCertificate, Error> {
+    let stamp = FileStamp::read(&[cert, key]);
     let chain = certificates(cert)?;
-    let leaf = chain.first().ok_or_else(|| bad(cert, "holds no certificate in PEM format"))?;
+    let leaf = chain.first().ok_or_else(|| bad_file(cert, "holds no certificate in PEM format"))?;
     let (_, leaf) = X509Certificate::from_der(leaf)
-        .map_err(|e| bad(cert, format!("the certificate is damaged ({e})")))?;
+        .map_err(|e| bad_file(cert, format!("the certificate is damaged ({e})")))?;
     let [begins, expires] =
         [leaf.validity().not_before, leaf.validity().not_after].map(|at| at.to_datetime().into());
     let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|e| bad(cert, e))?
+        .map_err(|e| bad_file(cert, e))?
         .with_no_client_auth()
         .with_single_cert(chain, private_key(key)?)
         .map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => {
-                bad(key, format!("the key does not belong to the first certificate in {}", cert.display()))
-            }
+            rustls::Error::InconsistentKeys(_) => bad_file(
+                key,
+                format!("the key does not belong to the first certificate in {}", cert.display()),
+            ),
             rustls::Error::InvalidCertificate(why) => {
-                bad(cert, format!("expected an X.509 certificate of version 3 ({why})"))
+                bad_file(cert, format!("expected an X.509 certificate of version 3 ({why})"))
             }
-            _ => bad(key, "expected a key for RSA (2048 to 4096 bits), ECDSA (P-256 or P-384) or Ed25519"),
+            _ => {
+                bad_file(key, "expected a key for RSA (2048 to 4096 bits), ECDSA (P-256 or P-384) or Ed25519")
+            }
         })?;
-    Ok(Loaded { server: Arc::new(server), begins, expires, stamp })
+    Ok(LoadedCertificate { server: Arc::new(server), begins, expires, stamp })
 }
 
 #[cfg(test)]

@@ -17,9 +17,9 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::pem::{bad, certificates, private_key};
-use crate::protocol::{self, JOIN, JOIN_VERSIONS, NO_VERSION, SPOKEN, Spoken};
-use crate::rotation::{self, Renewable, Stamp};
+use crate::pem::{bad_file, certificates, private_key};
+use crate::protocol::{self, JOIN, JOIN_VERSIONS, NO_VERSION, SUPPORTED_VERSIONS, SupportedVersions};
+use crate::rotation::{self, FileStamp, Renewable};
 use crate::{Error, PeerName, Protocol, Versions, ca};
 
 /// The files with a node's certificate, its key and the CA's certificate.
@@ -41,8 +41,8 @@ impl Files {
 pub struct Identity {
     files: Files,
     name: PeerName,
-    spoken: Spoken,
-    loaded: Arc<RwLock<Loaded>>,
+    supported_versions: SupportedVersions,
+    loaded: Arc<RwLock<LoadedCertificate>>,
 }
 
 /// When the certificates of a node expire.
@@ -61,13 +61,13 @@ impl Expiry {
 }
 
 #[derive(Debug, Clone)]
-struct Loaded {
+struct LoadedCertificate {
     server: Arc<ServerConfig>,
     /// TLS settings for clients without a certificate.
     strangers: Arc<ServerConfig>,
     expiry: Expiry,
     /// The state of the files just before they were read.
-    stamp: Stamp,
+    stamp: FileStamp,
     /// The fingerprint of the CA certificate that issued this node's certificate.
     ca_fingerprint: [u8; 32],
     clients: [Arc<ClientConfig>; 3],
@@ -79,13 +79,16 @@ impl Identity {
     /// # Errors
     /// Refuses a certificate that other members would refuse. Every error names the file.
     pub fn load(files: Files) -> Result<Self, Error> {
-        Self::load_speaking(files, SPOKEN)
+        Self::load_with_versions(files, SUPPORTED_VERSIONS)
     }
 
     /// Like [`Identity::load`], for a build that speaks these versions.
-    pub(crate) fn load_speaking(files: Files, spoken: Spoken) -> Result<Self, Error> {
-        let (name, loaded) = load(&files, spoken)?;
-        Ok(Self { files, name, spoken, loaded: Arc::new(RwLock::new(loaded)) })
+    pub(crate) fn load_with_versions(
+        files: Files,
+        supported_versions: SupportedVersions,
+    ) -> Result<Self, Error> {
+        let (name, loaded) = load(&files, supported_versions)?;
+        Ok(Self { files, name, supported_versions, loaded: Arc::new(RwLock::new(loaded)) })
     }
 
     #[must_use]
@@ -99,7 +102,7 @@ impl Identity {
     /// See [`Identity::load`]. The name in the certificate must not change. After an error, the old
     /// certificate stays in use.
     pub fn reload(&self) -> Result<(), Error> {
-        let (name, loaded) = load(&self.files, self.spoken)?;
+        let (name, loaded) = load(&self.files, self.supported_versions)?;
         if name != self.name {
             let why = format!("it is for node {name}, but this node is {}", self.name);
             return Err(Error::BadFile { path: self.files.cert.clone(), why });
@@ -130,8 +133,8 @@ impl Identity {
         rotation::watch(self, every, now, stop).await;
     }
 
-    pub(crate) fn spoken(&self, protocol: Protocol) -> Versions {
-        self.spoken[protocol.index()]
+    pub(crate) fn supported_versions(&self, protocol: Protocol) -> Versions {
+        self.supported_versions[protocol.index()]
     }
 
     pub(crate) fn server(&self) -> Arc<ServerConfig> {
@@ -146,7 +149,7 @@ impl Identity {
         Arc::clone(&self.loaded().clients[protocol.index()])
     }
 
-    fn loaded(&self) -> RwLockReadGuard<'_, Loaded> {
+    fn loaded(&self) -> RwLockReadGuard<'_, LoadedCertificate> {
         self.loaded.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -158,7 +161,7 @@ impl Renewable for Identity {
         self.files.paths()
     }
 
-    fn in_use(&self) -> (Stamp, SystemTime) {
+    fn in_use(&self) -> (FileStamp, SystemTime) {
         let loaded = self.loaded();
         (loaded.stamp.clone(), loaded.expiry.earliest())
     }
@@ -173,36 +176,39 @@ impl Renewable for Identity {
     }
 }
 
-fn load(files: &Files, spoken: Spoken) -> Result<(PeerName, Loaded), Error> {
-    let stamp = Stamp::of(&files.paths());
+fn load(
+    files: &Files,
+    supported_versions: SupportedVersions,
+) -> Result<(PeerName, LoadedCertificate), Error> {
+    let stamp = FileStamp::read(&files.paths());
     let chain = certificates(&files.cert)?;
-    let leaf = chain.first().ok_or_else(|| bad(&files.cert, "holds no certificate"))?;
+    let leaf = chain.first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
     let own = check_validity(&files.cert, leaf)?;
-    let name = PeerName::of_certificate(leaf)
-        .ok_or_else(|| bad(&files.cert, "contains no node name (issue one with `troupe ca issue`)"))?;
+    let name = PeerName::from_certificate(leaf)
+        .ok_or_else(|| bad_file(&files.cert, "contains no node name (issue one with `troupe ca issue`)"))?;
     let mut roots = RootCertStore::empty();
     let authorities = certificates(&files.ca)?;
     let mut ends = Vec::new();
     for ca in &authorities {
         ends.push(check_validity(&files.ca, ca)?);
-        roots.add(ca.clone()).map_err(|e| bad(&files.ca, e))?;
+        roots.add(ca.clone()).map_err(|e| bad_file(&files.ca, e))?;
     }
-    let ca = ends.into_iter().min().ok_or_else(|| bad(&files.ca, "holds no certificate"))?;
+    let ca = ends.into_iter().min().ok_or_else(|| bad_file(&files.ca, "holds no certificate"))?;
     let roots = Arc::new(roots);
     let key = private_key(&files.key)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
         .build()
-        .map_err(|e| bad(&files.ca, e))?;
+        .map_err(|e| bad_file(&files.ca, e))?;
     check_chain(files, &chain, &roots, &provider, &*verifier)?;
     check_key(files, &chain, &key, &provider)?;
-    let authority = own_authority(files, &chain, &authorities, &provider)?;
-    let make = Settings { files, spoken, chain, key, roots, provider };
+    let authority = issuing_ca(files, &chain, &authorities, &provider)?;
+    let builder = TlsConfigBuilder { files, supported_versions, chain, key, roots, provider };
     let clients =
-        [make.client(Protocol::Raft)?, make.client(Protocol::Actors)?, make.client(Protocol::Bulk)?];
-    let loaded = Loaded {
-        server: make.server(verifier)?,
-        strangers: make.strangers(&authority)?,
+        [builder.client(Protocol::Raft)?, builder.client(Protocol::Actors)?, builder.client(Protocol::Bulk)?];
+    let loaded = LoadedCertificate {
+        server: builder.server(verifier)?,
+        strangers: builder.strangers(&authority)?,
         expiry: Expiry { own, ca },
         stamp,
         ca_fingerprint: ca::fingerprint(&authority),
@@ -211,24 +217,26 @@ fn load(files: &Files, spoken: Spoken) -> Result<(PeerName, Loaded), Error> {
     Ok((name, loaded))
 }
 
-struct Settings<'a> {
+struct TlsConfigBuilder<'a> {
     files: &'a Files,
-    spoken: Spoken,
+    supported_versions: SupportedVersions,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
 }
 
-impl Settings<'_> {
+impl TlsConfigBuilder<'_> {
     fn server(&self, verifier: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|e| bad(&self.files.cert, e))?
+            .map_err(|e| bad_file(&self.files.cert, e))?
             .with_client_cert_verifier(verifier)
             .with_single_cert(self.chain.clone(), self.key.clone_key())
-            .map_err(|e| bad(&self.files.key, e))?;
-        let names = |protocol: Protocol| protocol::names(protocol.as_str(), self.spoken[protocol.index()]);
+            .map_err(|e| bad_file(&self.files.key, e))?;
+        let names = |protocol: Protocol| {
+            protocol::names(protocol.as_str(), self.supported_versions[protocol.index()])
+        };
         config.alpn_protocols = Protocol::ALL.into_iter().flat_map(names).collect();
         config.alpn_protocols.push(NO_VERSION.to_vec());
         // Verify the certificate on every connection: a removed certificate must not be accepted again
@@ -244,10 +252,10 @@ impl Settings<'_> {
         chain.push(authority.clone());
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|e| bad(&self.files.cert, e))?
+            .map_err(|e| bad_file(&self.files.cert, e))?
             .with_no_client_auth()
             .with_single_cert(chain, self.key.clone_key())
-            .map_err(|e| bad(&self.files.key, e))?;
+            .map_err(|e| bad_file(&self.files.key, e))?;
         config.alpn_protocols = protocol::offer(JOIN, JOIN_VERSIONS);
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config))
@@ -256,26 +264,26 @@ impl Settings<'_> {
     fn client(&self, protocol: Protocol) -> Result<Arc<ClientConfig>, Error> {
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|e| bad(&self.files.cert, e))?
+            .map_err(|e| bad_file(&self.files.cert, e))?
             .with_root_certificates(Arc::clone(&self.roots))
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
-            .map_err(|e| bad(&self.files.key, e))?;
-        config.alpn_protocols = protocol::offer(protocol.as_str(), self.spoken[protocol.index()]);
+            .map_err(|e| bad_file(&self.files.key, e))?;
+        config.alpn_protocols = protocol::offer(protocol.as_str(), self.supported_versions[protocol.index()]);
         Ok(Arc::new(config))
     }
 }
 
 /// The CA certificate that issued the node's certificate.
-fn own_authority(
+fn issuing_ca(
     files: &Files,
     chain: &[CertificateDer<'static>],
     authorities: &[CertificateDer<'static>],
     provider: &Arc<CryptoProvider>,
 ) -> Result<CertificateDer<'static>, Error> {
-    let mut found = Err(bad(&files.ca, "holds no certificate"));
+    let mut found = Err(bad_file(&files.ca, "holds no certificate"));
     for authority in authorities {
         let mut roots = RootCertStore::empty();
-        roots.add(authority.clone()).map_err(|e| bad(&files.ca, e))?;
+        roots.add(authority.clone()).map_err(|e| bad_file(&files.ca, e))?;
         match check_as_server(files, chain, &Arc::new(roots), provider) {
             Ok(()) => return Ok(authority.clone()),
             Err(error) => found = Err(error),
@@ -293,7 +301,7 @@ fn check_chain(
     as_client: &dyn ClientCertVerifier,
 ) -> Result<(), Error> {
     let refused = |why: String| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
-    let (leaf, rest) = chain.split_first().ok_or_else(|| bad(&files.cert, "holds no certificate"))?;
+    let (leaf, rest) = chain.split_first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
     as_client.verify_client_cert(leaf, rest, UnixTime::now()).map_err(|e| refused(e.to_string()))?;
     check_as_server(files, chain, roots, provider)
 }
@@ -305,10 +313,10 @@ fn check_as_server(
     provider: &Arc<CryptoProvider>,
 ) -> Result<(), Error> {
     let refused = |why: String| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
-    let (leaf, rest) = chain.split_first().ok_or_else(|| bad(&files.cert, "holds no certificate"))?;
+    let (leaf, rest) = chain.split_first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
     let as_server = WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider))
         .build()
-        .map_err(|e| bad(&files.ca, e))?;
+        .map_err(|e| bad_file(&files.ca, e))?;
     let name = ServerName::try_from(ca::CLUSTER_DNS).map_err(|e| refused(e.to_string()))?;
     as_server
         .verify_server_cert(leaf, rest, &name, &[], UnixTime::now())
@@ -322,7 +330,7 @@ fn check_key(
     key: &PrivateKeyDer<'static>,
     provider: &CryptoProvider,
 ) -> Result<(), Error> {
-    let key = provider.key_provider.load_private_key(key.clone_key()).map_err(|e| bad(&files.key, e))?;
+    let key = provider.key_provider.load_private_key(key.clone_key()).map_err(|e| bad_file(&files.key, e))?;
     // Unlike the TLS settings, this also refuses a key that does not contain its public half.
     CertifiedKey::new(chain.to_vec(), key)
         .keys_match()
@@ -331,7 +339,7 @@ fn check_key(
 
 /// Returns the end of the validity.
 fn check_validity(path: &Path, der: &[u8]) -> Result<SystemTime, Error> {
-    let (_, certificate) = X509Certificate::from_der(der).map_err(|e| bad(path, e))?;
+    let (_, certificate) = X509Certificate::from_der(der).map_err(|e| bad_file(path, e))?;
     let validity = certificate.validity();
     if validity.is_valid() {
         return Ok(validity.not_after.to_datetime().into());

@@ -37,7 +37,7 @@ pub struct Conversation {
     remote: SocketAddr,
     deadline: Instant,
     /// On the member's side, one of the places reserved for machines without a certificate.
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Conversation {
@@ -45,9 +45,9 @@ impl Conversation {
         stream: TlsStream<TcpStream>,
         remote: SocketAddr,
         deadline: Instant,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Self {
-        Self { stream, remote, deadline, _place: Some(place) }
+        Self { stream, remote, deadline, _permit: Some(permit) }
     }
 
     #[must_use]
@@ -57,7 +57,7 @@ impl Conversation {
 
     /// Sends a frame of at most [`MAX_FRAME`] bytes.
     pub async fn send(&mut self, frame: &[u8]) -> Result<(), Error> {
-        self.check(frame.len()).map_err(|source| self.broke(source))?;
+        self.check(frame.len()).map_err(|source| self.connection_error(source))?;
         let stream = &mut self.stream;
         let send = async {
             stream.write_all(&(frame.len() as u32).to_le_bytes()).await?;
@@ -65,13 +65,13 @@ impl Conversation {
             stream.flush().await
         };
         let sent = tokio::time::timeout_at(self.deadline, send).await;
-        sent.unwrap_or_else(|_| Err(too_slow())).map_err(|source| self.broke(source))
+        sent.unwrap_or_else(|_| Err(timed_out())).map_err(|source| self.connection_error(source))
     }
 
     /// Waits for a frame of at most [`MAX_FRAME`] bytes.
     pub async fn receive(&mut self) -> Result<Vec<u8>, Error> {
         let received = tokio::time::timeout_at(self.deadline, self.read()).await;
-        received.unwrap_or_else(|_| Err(too_slow())).map_err(|source| self.broke(source))
+        received.unwrap_or_else(|_| Err(timed_out())).map_err(|source| self.connection_error(source))
     }
 
     async fn read(&mut self) -> io::Result<Vec<u8>> {
@@ -96,12 +96,12 @@ impl Conversation {
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
 
-    fn broke(&self, source: io::Error) -> Error {
+    fn connection_error(&self, source: io::Error) -> Error {
         Error::Conversation { remote: self.remote, source }
     }
 }
 
-fn too_slow() -> io::Error {
+fn timed_out() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "timed out")
 }
 
@@ -124,7 +124,7 @@ async fn open(addr: &str, ca_fingerprint: [u8; 32], deadline: Instant) -> Result
         source: io::Error::new(io::ErrorKind::InvalidData, error),
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = ByFingerprint { ca: ca_fingerprint, provider: Arc::clone(&provider) };
+    let verifier = FingerprintVerifier { ca: ca_fingerprint, provider: Arc::clone(&provider) };
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(tls)?
@@ -140,8 +140,8 @@ async fn open(addr: &str, ca_fingerprint: [u8; 32], deadline: Instant) -> Result
         Ok(stream) if stream.get_ref().1.alpn_protocol().and_then(parse).is_none() => {
             Err(refusal::read(addr, stream.into(), JOIN, JOIN_VERSIONS).await)
         }
-        Ok(stream) => Ok(Conversation { stream: stream.into(), remote, deadline, _place: None }),
-        Err(error) if is_of_another_ca(&error) => Err(Error::WrongCa { addr: addr.to_owned() }),
+        Ok(stream) => Ok(Conversation { stream: stream.into(), remote, deadline, _permit: None }),
+        Err(error) if is_wrong_ca(&error) => Err(Error::WrongCa { addr: addr.to_owned() }),
         Err(source) => Err(Error::Handshake { addr: addr.to_owned(), source }),
     }
 }
@@ -149,7 +149,7 @@ async fn open(addr: &str, ca_fingerprint: [u8; 32], deadline: Instant) -> Result
 /// Accepts a server certificate only if it was issued by the CA with this fingerprint. The server sends the
 /// CA's certificate along.
 #[derive(Debug)]
-struct ByFingerprint {
+struct FingerprintVerifier {
     ca: [u8; 32],
     provider: Arc<CryptoProvider>,
 }
@@ -158,7 +158,7 @@ struct ByFingerprint {
 #[error("no certificate has the fingerprint of the expected CA")]
 struct OtherCa;
 
-fn is_of_another_ca(error: &io::Error) -> bool {
+fn is_wrong_ca(error: &io::Error) -> bool {
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     matches!(
         tls,
@@ -166,7 +166,7 @@ fn is_of_another_ca(error: &io::Error) -> bool {
     )
 }
 
-impl ServerCertVerifier for ByFingerprint {
+impl ServerCertVerifier for FingerprintVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

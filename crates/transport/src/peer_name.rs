@@ -31,7 +31,7 @@ impl PeerName {
     }
 
     /// The node name in a certificate. None unless there is exactly one.
-    pub(crate) fn of_certificate(der: &[u8]) -> Option<Self> {
+    pub(crate) fn from_certificate(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let names = certificate.subject_alternative_name().ok()??;
         let mut found = names.value.general_names.iter().filter_map(|name| match name {
@@ -70,8 +70,8 @@ mod tests {
 
     #[test]
     fn names_are_dns_labels() {
-        for bad in ["", "-a", "a-", "A", "a.b", "a b", &"x".repeat(64)] {
-            assert!(bad.parse::<PeerName>().is_err(), "{bad:?}");
+        for bad_file in ["", "-a", "a-", "A", "a.b", "a b", &"x".repeat(64)] {
+            assert!(bad_file.parse::<PeerName>().is_err(), "{bad_file:?}");
         }
         for good in ["a", "node-1", &"x".repeat(63)] {
             assert_eq!(good.parse::<PeerName>().map(|n| n.to_string()), Ok(good.to_owned()));

@@ -7,7 +7,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::Error;
 
-pub(crate) fn bad(path: &Path, why: impl ToString) -> Error {
+pub(crate) fn bad_file(path: &Path, why: impl ToString) -> Error {
     Error::BadFile { path: path.to_owned(), why: why.to_string() }
 }
 
@@ -21,9 +21,9 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> 
     let text = read(path)?;
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| match error {
         _ if text.contains("ENCRYPTED") => {
-            bad(path, "the key has a passphrase; remove it with `openssl pkey`")
+            bad_file(path, "the key has a passphrase; remove it with `openssl pkey`")
         }
-        pem::Error::NoItemsFound => bad(path, "holds no private key in PEM format"),
+        pem::Error::NoItemsFound => bad_file(path, "holds no private key in PEM format"),
         error => damaged(path, &error),
     })
 }
@@ -31,8 +31,8 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> 
 /// The library's own messages print bytes of the file, which may be those of a key.
 fn damaged(path: &Path, error: &pem::Error) -> Error {
     match error {
-        pem::Error::MissingSectionEnd { .. } => bad(path, "is incomplete: a line -----END is missing"),
-        _ => bad(path, "is damaged: expected base64 between the lines -----BEGIN and -----END"),
+        pem::Error::MissingSectionEnd { .. } => bad_file(path, "is incomplete: a line -----END is missing"),
+        _ => bad_file(path, "is damaged: expected base64 between the lines -----BEGIN and -----END"),
     }
 }
 
@@ -45,7 +45,7 @@ fn read(path: &Path) -> Result<String, Error> {
         source,
     })?;
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes[..] {
-        return Err(bad(path, "is encoded as UTF-16; save it as UTF-8"));
+        return Err(bad_file(path, "is encoded as UTF-16; save it as UTF-8"));
     }
     let text = String::from_utf8_lossy(&bytes)
         .replace('\u{feff}', "")

@@ -87,7 +87,7 @@ struct Counts {
 #[derive(Debug)]
 pub struct Port {
     listener: TcpListener,
-    shared: Arc<Shared>,
+    shared: Arc<PortState>,
     receivers: Mutex<Receivers>,
 }
 
@@ -98,7 +98,7 @@ struct Receivers {
 }
 
 #[derive(Debug)]
-struct Shared {
+struct PortState {
     identity: Identity,
     limits: Limits,
     handshakes: Arc<Semaphore>,
@@ -106,7 +106,7 @@ struct Shared {
     counts: Counts,
     senders: [mpsc::Sender<Link>; 3],
     strangers: Arc<Semaphore>,
-    to_joining: mpsc::Sender<Conversation>,
+    join_sender: mpsc::Sender<Conversation>,
 }
 
 impl Port {
@@ -116,7 +116,7 @@ impl Port {
             TcpListener::bind(addr).await.map_err(|source| Error::Bind { addr: addr.to_owned(), source })?;
         let [raft, actors, bulk] = Protocol::ALL.map(|_| mpsc::channel(limits.waiting));
         let joining = mpsc::channel(limits.strangers.max(1));
-        let shared = Shared {
+        let shared = PortState {
             identity,
             limits,
             handshakes: Arc::new(Semaphore::new(limits.handshakes)),
@@ -124,7 +124,7 @@ impl Port {
             counts: Counts::default(),
             senders: [raft.0, actors.0, bulk.0],
             strangers: Arc::new(Semaphore::new(limits.strangers)),
-            to_joining: joining.0,
+            join_sender: joining.0,
         };
         let receivers =
             Receivers { links: [Some(raft.1), Some(actors.1), Some(bulk.1)], strangers: Some(joining.1) };

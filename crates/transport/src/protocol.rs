@@ -78,10 +78,10 @@ impl fmt::Display for Versions {
 }
 
 /// The versions of each link protocol.
-pub(crate) type Spoken = [Versions; 3];
+pub(crate) type SupportedVersions = [Versions; 3];
 
 /// The versions that this build speaks.
-pub(crate) const SPOKEN: Spoken =
+pub(crate) const SUPPORTED_VERSIONS: SupportedVersions =
     [Protocol::Raft.versions(), Protocol::Actors.versions(), Protocol::Bulk.versions()];
 
 /// The ALPN names of a protocol, the newest version first.
@@ -140,9 +140,9 @@ mod tests {
         let names = || offer.iter().map(Vec::as_slice);
         assert_eq!(offered(names()), Some(("troupe-raft".to_owned(), Versions { min: 2, max: 3 })));
         assert_eq!(offered(names().chain([&b"troupe-bulk/3"[..]])), None);
-        for bad in ["troupe-raft", "troupe-raft/", "troupe-raft/x", "troupe-raft/65536", "h2", ""] {
-            assert_eq!(parse(bad.as_bytes()), None, "{bad:?}");
-            assert_eq!(offered([bad.as_bytes()].into_iter()), None, "{bad:?}");
+        for bad_file in ["troupe-raft", "troupe-raft/", "troupe-raft/x", "troupe-raft/65536", "h2", ""] {
+            assert_eq!(parse(bad_file.as_bytes()), None, "{bad_file:?}");
+            assert_eq!(offered([bad_file.as_bytes()].into_iter()), None, "{bad_file:?}");
         }
         let range = Versions { min: 4, max: 70 };
         assert_eq!(decode(&encode(range)), Some(range));

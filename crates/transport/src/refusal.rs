@@ -11,7 +11,7 @@ use crate::protocol::{decode, encode};
 use crate::{Error, Versions};
 
 /// Limits the length of the message. Two numbers always fit.
-const MOST: u64 = 32;
+const MAX_MESSAGE_BYTES: u64 = 32;
 
 /// Sends the range and closes the connection.
 pub(crate) async fn write(mut stream: TlsStream<TcpStream>, ours: Versions) -> io::Result<()> {
@@ -27,7 +27,7 @@ pub(crate) async fn read(
     ours: Versions,
 ) -> Error {
     let mut line = String::new();
-    let read = stream.take(MOST).read_to_string(&mut line).await;
+    let read = stream.take(MAX_MESSAGE_BYTES).read_to_string(&mut line).await;
     match (decode(&line), read) {
         (Some(theirs), _) => Error::NoCommonVersion { addr: addr.to_owned(), protocol, theirs, ours },
         (None, read) => {

@@ -14,16 +14,16 @@ use tokio_util::sync::CancellationToken;
 use crate::Error;
 
 /// The log warns when the certificate expires within this time.
-const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
+const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(14 * 24 * 3600);
 /// The interval between two warnings.
-const AGAIN: Duration = Duration::from_secs(24 * 3600);
+const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// Detects changes of files: device, inode, size and modification time of each.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stamp(Vec<Option<[i128; 4]>>);
+pub(crate) struct FileStamp(Vec<Option<[i128; 4]>>);
 
-impl Stamp {
-    pub(crate) fn of(paths: &[&Path]) -> Self {
+impl FileStamp {
+    pub(crate) fn read(paths: &[&Path]) -> Self {
         let look = |path: &Path| {
             // Follow symbolic links, because the link may point to another file now.
             let meta = fs::metadata(path).ok()?;
@@ -43,7 +43,7 @@ pub(crate) trait Renewable: Clone + Send + Sync + 'static {
     fn paths(&self) -> Vec<&Path>;
 
     /// The state of the files when they were loaded, and when the certificate expires.
-    fn in_use(&self) -> (Stamp, SystemTime);
+    fn in_use(&self) -> (FileStamp, SystemTime);
 
     /// What the log calls the certificate that expires first, and its file.
     fn expiring(&self) -> (&'static str, &Path) {
@@ -66,7 +66,9 @@ pub(crate) async fn watch<C: Renewable>(
     let (mut seen, mut refused) = (certificate.in_use().0, None);
     let mut warned: Option<Instant> = None;
     loop {
-        if time_left(certificate) < SOON && warned.is_none_or(|at| at.elapsed() >= AGAIN) {
+        if time_left(certificate) < EXPIRY_WARNING_PERIOD
+            && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+        {
             warned = Some(Instant::now());
             warn(certificate);
         }
@@ -75,7 +77,7 @@ pub(crate) async fn watch<C: Renewable>(
             () = now.notified() => true,
             _ = tick.tick() => false,
         };
-        let Some(found) = blocking(certificate, |own| Stamp::of(&own.paths())).await else { continue };
+        let Some(found) = blocking(certificate, |own| FileStamp::read(&own.paths())).await else { continue };
         let is_new = found == seen && found != certificate.in_use().0;
         seen = found;
         if !(at_once || is_new) {

@@ -14,13 +14,13 @@ use tokio_rustls::TlsStream;
 #[derive(Debug)]
 pub struct LinkStream {
     tls: TlsStream<TcpStream>,
-    _place: Option<OwnedSemaphorePermit>,
-    leash: Leash,
+    _permit: Option<OwnedSemaphorePermit>,
+    hold_state: HoldState,
 }
 
 /// Whether a [`Hold`] can end the stream.
 #[derive(Debug, Default)]
-enum Leash {
+enum HoldState {
     #[default]
     None,
     Held(oneshot::Receiver<()>),
@@ -41,17 +41,17 @@ impl Hold {
 
 impl LinkStream {
     pub(crate) fn dialled(tls: TlsStream<TcpStream>) -> Self {
-        Self { tls, _place: None, leash: Leash::None }
+        Self { tls, _permit: None, hold_state: HoldState::None }
     }
 
-    pub(crate) fn accepted(tls: TlsStream<TcpStream>, place: OwnedSemaphorePermit) -> Self {
-        Self { tls, _place: Some(place), leash: Leash::None }
+    pub(crate) fn accepted(tls: TlsStream<TcpStream>, permit: OwnedSemaphorePermit) -> Self {
+        Self { tls, _permit: Some(permit), hold_state: HoldState::None }
     }
 
     /// Returns a [`Hold`]. When it is dropped, reading from this stream fails.
     pub fn hold(&mut self) -> Hold {
         let (sender, receiver) = oneshot::channel();
-        self.leash = Leash::Held(receiver);
+        self.hold_state = HoldState::Held(receiver);
         Hold(sender)
     }
 
@@ -68,12 +68,12 @@ impl AsyncRead for LinkStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Leash::Held(held) = &mut self.leash
+        if let HoldState::Held(held) = &mut self.hold_state
             && Pin::new(held).poll(cx).is_ready()
         {
-            self.leash = Leash::Ended;
+            self.hold_state = HoldState::Ended;
         }
-        if matches!(self.leash, Leash::Ended) {
+        if matches!(self.hold_state, HoldState::Ended) {
             let why = "the other side was removed from the cluster";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
         }

@@ -21,7 +21,7 @@ fn speaking(dir: &Path, node: &str, versions: Versions) -> Result<Identity> {
     }
     let out = dir.join(format!("{node}-{versions}"));
     let files = ca::issue(&dir.join("ca"), &out, &node.parse()?, 30)?;
-    Ok(Identity::load_speaking(files, [versions; 3])?)
+    Ok(Identity::load_with_versions(files, [versions; 3])?)
 }
 
 struct Server {

@@ -10,12 +10,12 @@ use openraft::LogId;
 
 use super::file::PartFile;
 use super::{BackupError, Contents, Part, STATE, file};
-use crate::disk::whole::Cursor;
+use crate::disk::atomic_file::Cursor;
 use crate::disk::{DiskFile, LocalDisk, SharedDisk};
 use crate::recovery::{self, RecoverError};
 use crate::snapshot::{self, Content, SnapshotError};
 use crate::types::NodeAddress;
-use crate::{LogSizes, LogStore, StateMachine, birth, identity};
+use crate::{LogSizes, LogStore, StateMachine, identity, markers};
 
 /// Files in a data directory that only a node has that is a member, or is about to become one.
 pub const NODE_FILES: [&str; 7] = ["node-id", "member", "begins", "joined", "join", "log", "state"];
@@ -92,7 +92,8 @@ impl Backup {
     pub fn claim(data_dir: &Path) -> Result<NodeId, RecoverError> {
         Self::check_empty(data_dir)?;
         let node = identity::load_or_create(&LocalDisk, data_dir)?;
-        birth::has_log(&LocalDisk, data_dir).map_err(recovery::failed(data_dir, "cannot write the mark"))?;
+        markers::mark_as_member(&LocalDisk, data_dir)
+            .map_err(recovery::failed(data_dir, "cannot write the mark"))?;
         Ok(node)
     }
 
@@ -106,7 +107,7 @@ impl Backup {
         at: Timestamp,
         has: impl Fn(&[u8; 32]) -> bool,
     ) -> Result<Restored, RecoverError> {
-        let cluster = recovery::new_cluster(at);
+        let cluster = recovery::new_cluster_id(at);
         let Content { meta, state: before } = &self.content;
         let others: Vec<(NodeId, NodeName)> = recovery::members(&meta.last_membership)
             .iter()
@@ -134,7 +135,7 @@ impl Backup {
             .map_err(recovery::failed(data_dir, "cannot make the log"))?;
         let machine = StateMachine::open(disk, &data_dir.join("state"))
             .map_err(recovery::failed(data_dir, "cannot make the state"))?;
-        recovery::go_on_alone(data_dir, log, machine, last, node, me, &state).await?;
+        recovery::become_sole_member(data_dir, log, machine, last, node, me, &state).await?;
         Ok(Restored { cluster, interrupted: before.held.len(), dropped: notices.len() })
     }
 }

@@ -3,8 +3,8 @@
 //!
 //! Written data is durable only after [`DiskFile::sync`]. A change of names (create, rename, remove) is durable only after [`Disk::sync_dir`] of the directory.
 
+pub(crate) mod atomic_file;
 mod local;
-pub(crate) mod whole;
 
 use std::fmt::Debug;
 use std::io;

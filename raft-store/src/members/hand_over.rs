@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::rules::successor;
 use super::{Members, MembersError};
-use crate::space::Space;
+use crate::disk_space::Space;
 use crate::status::Leadership;
 
 impl Members {
@@ -19,16 +19,16 @@ impl Members {
     pub(crate) async fn hand_over(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
         let refused =
             |why: String| MembersError::Refused { what: "cannot hand over leadership".to_owned(), why };
-        let Some((seen, _)) = self.look() else { return Err(MembersError::Unavailable) };
-        let voters: BTreeSet<u64> = seen.configs.iter().flatten().copied().collect();
+        let Some((observed, _)) = self.leader_view() else { return Err(MembersError::Unavailable) };
+        let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
         let target = match to {
-            Some(NodeId(id)) if id == seen.me => return Ok(NodeId(id)),
+            Some(NodeId(id)) if id == observed.me => return Ok(NodeId(id)),
             Some(NodeId(id)) => {
-                let peer = seen.peers.get(&id).ok_or(MembersError::NotFound { node: NodeId(id) })?;
+                let peer = observed.peers.get(&id).ok_or(MembersError::NotFound { node: NodeId(id) })?;
                 if !voters.contains(&id) {
                     return Err(refused(format!("{} does not vote; only voters lead", peer.address.name)));
                 }
-                if peer.silent > self.rules.heard_within {
+                if peer.silent > self.rules.reachable_within {
                     let name = &peer.address.name;
                     return Err(refused(format!(
                         "{name} was not heard for {}",
@@ -37,19 +37,19 @@ impl Members {
                 }
                 id
             }
-            None => successor(&seen, &self.rules)
+            None => successor(&observed, &self.rules)
                 .ok_or_else(|| refused("no other voter can be reached".to_owned()))?,
         };
         let since = Instant::now();
         let mut leadership = self.leadership.clone();
         let stopped = |error: &dyn std::fmt::Display| refused(error.to_string());
         self.raft.trigger().transfer_leader(target).await.map_err(|e| stopped(&e))?;
-        let other = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id != seen.me));
-        let leader = match tokio::time::timeout(self.patience(), other).await {
+        let other = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id != observed.me));
+        let leader = match tokio::time::timeout(self.hand_over_timeout(), other).await {
             Ok(Ok(now)) => now.leader.as_ref().map_or(target, |(id, _)| *id),
             Ok(Err(error)) => return Err(stopped(&error)),
             Err(_) => {
-                let timeout = common::duration::format(self.patience().as_millis() as u64);
+                let timeout = common::duration::format(self.hand_over_timeout().as_millis() as u64);
                 return Err(refused(format!("nobody took over within {timeout}; an election follows")));
             }
         };
@@ -59,7 +59,7 @@ impl Members {
     }
 
     /// Long enough for the election that follows a failed hand-over.
-    fn patience(&self) -> Duration {
+    fn hand_over_timeout(&self) -> Duration {
         self.timings.election * 4
     }
 }

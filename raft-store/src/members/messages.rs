@@ -6,7 +6,7 @@ use domain::NodeId;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum MembersRequest {
     List,
     /// Remove a member forever.
     Remove(NodeId),
@@ -24,7 +24,7 @@ pub(crate) enum Ask {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Told {
+pub(crate) enum MembersReply {
     Members(Vec<Member>),
     Done,
     /// The new leader.

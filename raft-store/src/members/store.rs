@@ -2,7 +2,7 @@
 
 use domain::NodeId;
 
-use super::{Ask, Member, MembersError, Removed, Role, Told};
+use super::{Member, MembersError, MembersReply, MembersRequest, Removed, Role};
 use crate::store::Store;
 
 impl Store {
@@ -14,7 +14,9 @@ impl Store {
         let leader = {
             let leadership = members.leadership.borrow();
             let leader = leadership.leader.as_ref().map(|(id, _)| NodeId(*id));
-            leader.filter(|_| leadership.is_me || members.memory().powerless_term != Some(leadership.term))
+            leader.filter(|_| {
+                leadership.is_me || members.observations().powerless_term != Some(leadership.term)
+            })
         };
         // The only voter needs nobody's answer.
         leader.filter(|_| !members.is_cut_off() || self.status().voters == [NodeId(members.id())])
@@ -23,15 +25,15 @@ impl Store {
     /// Names the term whose leader says that it has no majority, or None. Such a leader still sends heartbeats, so the
     /// followers that it reaches cannot tell by themselves.
     pub fn set_powerless_term(&self, term: Option<u64>) {
-        self.membership().memory().powerless_term = term;
+        self.membership().observations().powerless_term = term;
     }
 
     /// All members as the leader knows them. Without a leader, as this node knows them.
     pub async fn members(&self) -> Vec<Member> {
         let leadership = self.leadership().borrow().clone();
         if self.live_leader().is_some()
-            && let Ok(Told::Members(members)) =
-                self.membership().ask_leader(leadership, Ask::List, None).await
+            && let Ok(MembersReply::Members(members)) =
+                self.membership().ask_leader(leadership, MembersRequest::List, None).await
         {
             return members;
         }
@@ -50,7 +52,7 @@ impl Store {
     /// Why a member runs, but refuses the links of this node.
     #[must_use]
     pub fn refusal_by(&self, node: NodeId) -> Option<String> {
-        self.membership().caller.book.refusal(node.0)
+        self.membership().caller.addresses.refusal(node.0)
     }
 
     /// After this long without contact, a node counts as cut off.
@@ -76,13 +78,13 @@ impl Store {
     /// # Errors
     /// [`MembersError::Refused`] says what to do first.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
-        self.membership().ask_for_change(Ask::Remove(node), None).await.map(drop)
+        self.membership().request_change(MembersRequest::Remove(node), None).await.map(drop)
     }
 
     /// Hands leadership over to this voter, or to the one with the most complete log. Returns the new leader.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
-        match self.membership().ask_for_change(Ask::TransferLeader(to), None).await? {
-            Told::Leader(leader) => Ok(leader),
+        match self.membership().request_change(MembersRequest::TransferLeader(to), None).await? {
+            MembersReply::Leader(leader) => Ok(leader),
             _ => Err(MembersError::Unknown),
         }
     }

@@ -12,11 +12,11 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use transport::{Dialer, Identity, Limits, Link, Port, Protocol, ca};
 
-use super::PATIENCE;
+use super::PEER_TIMEOUT;
 use crate::clock::SystemClock;
-use crate::connection::Caller;
+use crate::connection::Connector;
 use crate::disk::LocalDisk;
-use crate::members::{Book, Joined};
+use crate::members::{AddressBook, JoinedCluster};
 use crate::state_machine::StateMachine;
 use crate::{Compaction, LogSizes, Options, Store, Timings, Voting};
 
@@ -75,7 +75,7 @@ impl Alone {
         let alone = Self::start(dir, 1).await?;
         let mut applied = alone.store.applied();
         let begun = applied.wait_for(|_| alone.store.state().cluster.is_some());
-        tokio::time::timeout(PATIENCE, begun).await??;
+        tokio::time::timeout(PEER_TIMEOUT, begun).await??;
         Ok(alone)
     }
 
@@ -120,15 +120,15 @@ pub(crate) fn report(node: u64) -> Command {
 }
 
 /// A caller with this certificate that claims to be the node `from`.
-pub(crate) fn caller(dir: &Path, identity: Identity, from: u64) -> Result<Caller> {
-    Ok(Caller {
+pub(crate) fn caller(dir: &Path, identity: Identity, from: u64) -> Result<Connector> {
+    Ok(Connector {
         transport: Arc::new(Dialer::new(identity)),
         disk: Arc::new(LocalDisk),
         from,
         view: StateMachine::open(Arc::new(LocalDisk), &dir.join("nothing"))?.view(),
-        book: Book::default(),
-        joined: Joined::default(),
-        connect_timeout: PATIENCE,
+        addresses: AddressBook::default(),
+        joined: JoinedCluster::default(),
+        connect_timeout: PEER_TIMEOUT,
         guest: false,
     })
 }

@@ -38,7 +38,7 @@ pub enum Op {
 
 /// A report of the workload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Said {
+pub enum Progress {
     /// The next change is about to start. Changes are numbered from 0.
     Begins(Op),
     /// The change with this number was acknowledged.

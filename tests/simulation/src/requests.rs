@@ -40,7 +40,7 @@ pub enum Request {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Seen {
+pub enum Observation {
     Register(u64),
     /// The run of an idempotency key.
     Once(u64),
@@ -49,9 +49,9 @@ pub enum Seen {
 
 /// The result of a request.
 #[derive(Debug, Clone)]
-pub enum Ended {
+pub enum RequestOutcome {
     Committed(Committed),
-    Seen(Seen),
+    Observation(Observation),
     Failed(ProposeError),
 }
 
@@ -65,29 +65,29 @@ fn repo_name(key: u64) -> String {
 
 impl Request {
     /// Sends the request to a store.
-    pub async fn perform(self, store: Store) -> Ended {
+    pub async fn perform(self, store: Store) -> RequestOutcome {
         let Some(command) = self.command() else {
             return match store.linearizable().await {
-                Ok(_) => {
-                    self.look(&store.state()).map_or(Ended::Failed(ProposeError::Unavailable), Ended::Seen)
-                }
-                Err(error) => Ended::Failed(error),
+                Ok(_) => self
+                    .look(&store.state())
+                    .map_or(RequestOutcome::Failed(ProposeError::Unavailable), RequestOutcome::Observation),
+                Err(error) => RequestOutcome::Failed(error),
             };
         };
         match store.propose(command).await {
-            Ok(committed) => Ended::Committed(committed),
-            Err(error) => Ended::Failed(error),
+            Ok(committed) => RequestOutcome::Committed(committed),
+            Err(error) => RequestOutcome::Failed(error),
         }
     }
 
     /// Reads the requested value from a state.
     #[must_use]
-    pub fn look(&self, state: &ClusterState) -> Option<Seen> {
+    pub fn look(&self, state: &ClusterState) -> Option<Observation> {
         match *self {
             Self::ReadRegister { key } => {
                 let repo = repo_name(key).parse().ok().and_then(|name| state.find_repo(&name));
                 let value = repo.and_then(|(_, repo)| repo.clone_url.strip_prefix("v:")?.parse().ok());
-                Some(Seen::Register(value.unwrap_or(0)))
+                Some(Observation::Register(value.unwrap_or(0)))
             }
             Self::ReadOnce { key } => {
                 let record = state.keys.get(&format!("submit:k{key}").into());
@@ -95,7 +95,7 @@ impl Request {
                     domain::KeyTarget::Run(run) => Some(run.0 as u64),
                     domain::KeyTarget::Delivery(_) => None,
                 });
-                Some(Seen::Once(run.unwrap_or(0)))
+                Some(Observation::Once(run.unwrap_or(0)))
             }
             Self::ReadJob { run } => {
                 let job = state.jobs.get(&job(run))?;
@@ -106,7 +106,7 @@ impl Request {
                     _ => 0,
                 };
                 let fence = if phase == 0 { 0 } else { job.fence.0 };
-                Some(Seen::Job(JobState { phase, attempts: job.attempts, fence }))
+                Some(Observation::Job(JobState { phase, attempts: job.attempts, fence }))
             }
             _ => None,
         }
@@ -178,7 +178,7 @@ impl Request {
 
 /// Returns the fence of an attempt in this state.
 #[must_use]
-pub fn fence_of(state: &ClusterState, run: u64, number: u16) -> Option<u64> {
+pub fn placed_fence(state: &ClusterState, run: u64, number: u16) -> Option<u64> {
     state.attempts.get(&AttemptId { job: job(run), number }).map(|attempt| attempt.fence.0)
 }
 

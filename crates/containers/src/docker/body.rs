@@ -20,16 +20,16 @@ use super::labels::container_labels;
 const CAPABILITIES: [&str; 5] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID"];
 const INIT: &str = "/troupe-init";
 
-pub(super) fn of_job(
+pub(super) fn job_container(
     spec: ContainerSpec,
     init: &Path,
     network: String,
 ) -> Result<ContainerCreateBody, Error> {
-    for (given, option) in [
+    for (explicit, option) in [
         (spec.extras.options.entrypoint.is_some(), "--entrypoint"),
         (spec.extras.options.workdir.is_some(), "--workdir"),
     ] {
-        if given {
+        if explicit {
             let why =
                 format!("{option} is only for services; a job's steps set their own command and directory");
             return Err(Error::NotAllowed { action: "create a container with these options", why });
@@ -94,8 +94,8 @@ fn variables<'a>(
     env: impl Iterator<Item = (&'a String, &'a String)>,
     options: &'a ContainerOptions,
 ) -> Vec<String> {
-    let of_options = options.env.iter().map(|(name, value)| (name, value));
-    of_options.chain(env).map(|(name, value)| format!("{name}={value}")).collect()
+    let from_options = options.env.iter().map(|(name, value)| (name, value));
+    from_options.chain(env).map(|(name, value)| format!("{name}={value}")).collect()
 }
 
 fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> HostConfig {
@@ -123,7 +123,7 @@ fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> H
 fn extend(
     body: &mut ContainerCreateBody,
     Extras { options, volumes, devices, cpu_weight_millis }: &Extras,
-    most: Resources,
+    max: Resources,
     node: NodeId,
 ) -> Result<(), Error> {
     body.hostname.clone_from(&options.hostname);
@@ -139,8 +139,8 @@ fn extend(
     let host = body.host_config.get_or_insert_default();
     super::devices::add(host, devices);
     // The engine's own 64 MiB are too few for browsers and databases. What is stored there counts as memory.
-    let half = (most.memory_mib > 128).then(|| u64::from(most.memory_mib) << 19);
-    host.shm_size = options.shm_bytes.or(half).map(whole);
+    let half = (max.memory_mib > 128).then(|| u64::from(max.memory_mib) << 19);
+    host.shm_size = options.shm_bytes.or(half).map(saturating_i64);
     // The engine's default is 1024, and its least weight 2.
     host.cpu_shares = cpu_weight_millis.map(|millis| (i64::from(millis) * 1024 / 1000).max(2));
     host.readonly_rootfs = options.read_only.then_some(true);
@@ -151,20 +151,20 @@ fn extend(
         hard: Some(*hard),
     };
     host.ulimits = (!options.ulimits.is_empty()).then(|| options.ulimits.iter().map(limit).collect());
-    let too_much = |option: &str, most: String| Error::NotAllowed {
+    let over_limit = |option: &str, max: String| Error::NotAllowed {
         action: "create a container with these options",
-        why: format!("{option} exceeds the limit of this container: {most}"),
+        why: format!("{option} exceeds the limit of this container: {max}"),
     };
     if let Some(memory) = options.memory {
-        let memory = whole(memory);
-        if most.memory_mib > 0 && memory > i64::from(most.memory_mib) << 20 {
-            return Err(too_much("--memory", format!("{} MiB", most.memory_mib)));
+        let memory = saturating_i64(memory);
+        if max.memory_mib > 0 && memory > i64::from(max.memory_mib) << 20 {
+            return Err(over_limit("--memory", format!("{} MiB", max.memory_mib)));
         }
         (host.memory, host.memory_swap) = (Some(memory), Some(memory));
     }
     if let Some(millis) = options.cpu_millis {
-        if most.cpu_millis > 0 && millis > most.cpu_millis {
-            return Err(too_much("--cpus", format!("{}m CPU", most.cpu_millis)));
+        if max.cpu_millis > 0 && millis > max.cpu_millis {
+            return Err(over_limit("--cpus", format!("{}m CPU", max.cpu_millis)));
         }
         host.nano_cpus = Some(i64::from(millis) * 1_000_000);
     }
@@ -215,7 +215,7 @@ fn health(health: &Health) -> Option<HealthConfig> {
     })
 }
 
-fn whole(bytes: u64) -> i64 {
+fn saturating_i64(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 

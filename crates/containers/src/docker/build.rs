@@ -17,12 +17,12 @@ use sha2::{Digest, Sha256};
 use tokio_util::io::ReaderStream;
 
 use super::super::Error;
-use super::blame::{self, request_error};
+use super::build_context::{self, BuildContext};
+use super::classify_error::{self, request_error};
 use super::dockerfile::{self, Dockerfile};
 use super::engine::Engine;
 use super::labels::NODE;
-use super::networks::network_of_build;
-use super::parcel::{self, Parcel};
+use super::networks::build_network;
 use crate::eviction::Kind;
 
 /// The name of all built images; the tag tells them apart. No registry can have this host name, so no job can
@@ -31,15 +31,15 @@ const REPOSITORY: &str = "troupe.invalid/action";
 /// The time in microseconds in which a build may use its quota of CPU time. It is the kernel's default.
 const CPU_PERIOD: u64 = 100_000;
 /// Maximum characters shown of an instruction in a base image.
-const SHOWN: usize = 200;
+const MAX_QUOTED_CHARS: usize = 200;
 
 /// Receives the engine's output.
-type Lines<'a> = &'a (dyn Fn(Vec<u8>) + Send + Sync);
+type OutputSink<'a> = &'a (dyn Fn(Vec<u8>) + Send + Sync);
 
 /// Packs a directory and reads its Dockerfile.
-async fn prepare(from: &Path, dockerfile: &str) -> Result<(Parcel, Dockerfile), Error> {
+async fn prepare(from: &Path, dockerfile: &str) -> Result<(BuildContext, Dockerfile), Error> {
     let (directory, path) = (from.to_owned(), PathBuf::from(dockerfile));
-    let packed = tokio::task::spawn_blocking(move || parcel::pack(&directory, &path)).await;
+    let packed = tokio::task::spawn_blocking(move || build_context::pack(&directory, &path)).await;
     let failed = |why: String| Error::Machine { action: "pack the files for a build", why };
     let parcel = packed.map_err(|error| failed(error.to_string()))?.map_err(|error| match error {
         safe_fs::Error::TooMuch { .. } => refused(error.to_string()),
@@ -60,20 +60,20 @@ impl Engine {
         from: &Path,
         dockerfile: &str,
         resources: Resources,
-        lines: Lines<'_>,
+        lines: OutputSink<'_>,
     ) -> Result<String, Error> {
         let (parcel, read) = prepare(from, dockerfile).await?;
-        let name = self.name_of(dockerfile, &parcel);
-        let turn = self.images.turn(&name);
-        let _mine = turn.lock().await;
-        if let Some(id) = self.images.here(&name).await? {
+        let name = self.image_name(dockerfile, &parcel);
+        let image_lock = self.images.image_lock(&name);
+        let _guard = image_lock.lock().await;
+        if let Some(id) = self.images.local_id(&name).await? {
             self.ledger.touch(Kind::Image, &id);
             return Ok(name);
         }
         let number = self.builds.begin();
         let bases = self.bases(&read).await?;
-        let (text, bases) = (read.with(&bases), bases.into_values().collect());
-        let network = self.network(network_of_build(self.node, number.number)).await?;
+        let (text, bases) = (read.render(&bases), bases.into_values().collect());
+        let network = self.network(build_network(self.node, number.number)).await?;
         let options = query::BuildImageOptions {
             dockerfile: dockerfile.to_owned(),
             t: Some(name.clone()),
@@ -84,7 +84,7 @@ impl Engine {
         };
         self.build_once(options, &text, &bases, &parcel.files, resources, lines).await?;
         let missing = || Error::Unreachable("the build ended, but the image is missing".to_owned());
-        let id = self.images.here(&name).await?.ok_or_else(missing)?;
+        let id = self.images.local_id(&name).await?.ok_or_else(missing)?;
         self.ledger.add(Kind::Image, &id, [name.clone()]);
         self.ledger.add_bases(&id, &bases);
         self.ledger.touch(Kind::Image, &id);
@@ -93,7 +93,7 @@ impl Engine {
 
     /// The node is part of the name, as it is of the labels: nodes that share an engine must not remove each
     /// other's images.
-    fn name_of(&self, dockerfile: &str, parcel: &Parcel) -> String {
+    fn image_name(&self, dockerfile: &str, parcel: &BuildContext) -> String {
         let all = Sha256::new().chain_update(format!("{}\0{dockerfile}\0", self.node));
         let all =
             all.chain_update(parcel.digest).chain_update(parcel.dockerfile.as_deref().unwrap_or_default());
@@ -108,7 +108,7 @@ impl Engine {
             let (id, triggers) = self.images.base(name).await?;
             for trigger in triggers {
                 dockerfile::check_trigger(&trigger).map_err(|why| {
-                    let shown: String = trigger.chars().take(SHOWN).collect();
+                    let shown: String = trigger.chars().take(MAX_QUOTED_CHARS).collect();
                     refused(format!("the base image {name} adds {shown:?} to the Dockerfile: {why}"))
                 })?;
             }
@@ -126,25 +126,28 @@ impl Engine {
         bases: &BTreeSet<String>,
         files: &File,
         resources: Resources,
-        lines: Lines<'_>,
+        lines: OutputSink<'_>,
     ) -> Result<(), Error> {
         let before = self.images.foreign().await;
         let failed =
             |e: std::io::Error| Error::Machine { action: "read the files for a build", why: e.to_string() };
-        let files = tokio::fs::File::from_std(parcel::reopen(files).map_err(failed)?);
-        let last = Bytes::from(parcel::trailer(&options.dockerfile, text).map_err(failed)?);
+        let files = tokio::fs::File::from_std(build_context::reopen(files).map_err(failed)?);
+        let last = Bytes::from(build_context::trailer(&options.dockerfile, text).map_err(failed)?);
         let body = ReaderStream::new(files).chain(futures::stream::iter([Ok(last)]));
-        let docker =
-            limited(&self.images.patient, resources, options.networkmode.as_deref().unwrap_or_default());
+        let docker = limited(
+            &self.images.long_timeout_client,
+            resources,
+            options.networkmode.as_deref().unwrap_or_default(),
+        );
         let mut output = docker.build_image(options, None, Some(bollard::body_try_stream(body)));
         while let Some(part) = output.next().await {
-            let part = part.map_err(|e| blame::build_error(&e))?;
+            let part = part.map_err(|e| classify_error::build_error(&e))?;
             // Each stage leaves an image, and all but the last have neither a name nor a label.
             if let Some(stage) = part.aux.as_ref().and_then(|image| image.id.as_deref()) {
                 self.images.claim(stage, before.as_ref()).await?;
                 self.ledger.add_bases(stage, bases);
             }
-            if let Some(text) = text_of(part) {
+            if let Some(text) = output_text(part) {
                 lines(text.into_bytes());
             }
         }
@@ -195,7 +198,7 @@ fn limits(Resources { cpu_millis, memory_mib }: Resources) -> String {
 }
 
 /// The text of one part of the engine's output. None for the progress of a download: it would fill the log.
-fn text_of(part: BuildInfo) -> Option<String> {
+fn output_text(part: BuildInfo) -> Option<String> {
     if part.progress_detail.is_some_and(|progress| progress.current.is_some()) {
         return None;
     }

@@ -1,25 +1,25 @@
-//! Reads a Dockerfile before the engine does, for what the engine would get from elsewhere: it downloads the
-//! sources of `ADD` itself, from the host's network, where no firewall guard keeps it from anything. Pure.
+//! Checks a Dockerfile before the engine reads it. The engine downloads the sources of `ADD` from the host's
+//! network, which would bypass the firewall. Pure.
 //!
 //! The engine gets what was understood here, with one instruction in each line and ids in place of the names
 //! of images. So versions of the engine that read a Dockerfile in different ways cannot find another meaning.
 
 use std::collections::{BTreeSet, HashMap};
 
-const ADD: &str = "ADD can only copy files beside the Dockerfile, with neither variables nor backslashes in \
+const REMOTE_ADD_ERROR: &str = "ADD can only copy files beside the Dockerfile, with neither variables nor backslashes in \
      their names, because Docker would download anything else from outside the job's network; use RUN curl, \
      or put the file beside the Dockerfile";
-const FROM: &str = "the image that FROM names cannot be known before the build; write its name, or give each \
+const UNKNOWN_FROM_ERROR: &str = "the image that FROM names cannot be known before the build; write its name, or give each \
      variable a value with ARG before the first FROM";
-const COPY: &str = "the image or stage that COPY names cannot be known before the build; use one --from, \
+const UNKNOWN_COPY_ERROR: &str = "the image or stage that COPY names cannot be known before the build; use one --from, \
      without variables and backslashes";
 
 #[derive(Debug)]
-pub(super) struct Dockerfile(Vec<Line>);
+pub(super) struct Dockerfile(Vec<Instruction>);
 
 /// One instruction.
 #[derive(Debug, Default)]
-struct Line {
+struct Instruction {
     before: String,
     /// The image or stage that the instruction uses. Empty if it uses none.
     name: String,
@@ -44,8 +44,8 @@ impl Dockerfile {
     }
 
     /// The text for the engine, with these ids in place of the names of images.
-    pub(super) fn with(&self, ids: &HashMap<String, String>) -> String {
-        let text = |line: &Line| {
+    pub(super) fn render(&self, ids: &HashMap<String, String>) -> String {
+        let text = |line: &Instruction| {
             let id = ids.get(&line.name).filter(|_| line.is_image);
             format!("{}{}{}\n", line.before, id.unwrap_or(&line.name), line.after)
         };
@@ -74,8 +74,8 @@ fn instructions(text: &str) -> Result<Vec<(usize, String)>, String> {
         let line = line.trim_end();
         let start = line.trim_start();
         if let Some(comment) = start.strip_prefix('#') {
-            let words: String = comment.to_ascii_lowercase().split_whitespace().collect();
-            if words == "escape=`" {
+            let error_text: String = comment.to_ascii_lowercase().split_whitespace().collect();
+            if error_text == "escape=`" {
                 return Err(format!("line {}: the escape character of a Dockerfile can only be \\", at + 1));
             }
         }
@@ -115,12 +115,12 @@ fn check_add(text: &str) -> Result<(), &'static str> {
     }
     let (keyword, rest) = if keyword.eq_ignore_ascii_case("ONBUILD") { split(rest) } else { (keyword, rest) };
     match keyword.eq_ignore_ascii_case("ADD") && !is_local(rest) {
-        true => Err(ADD),
+        true => Err(REMOTE_ADD_ERROR),
         false => Ok(()),
     }
 }
 
-/// Whether all sources of an `ADD` are files beside the Dockerfile.
+/// Whether all sources of an `REMOTE_ADD_ERROR` are files beside the Dockerfile.
 fn is_local(arguments: &str) -> bool {
     let mut rest = arguments;
     while rest.starts_with("--") {
@@ -131,38 +131,38 @@ fn is_local(arguments: &str) -> bool {
     let is_list = rest.contains('[');
     let end = rest.rfind(|c: char| c.is_whitespace() || is_list && c == ',').unwrap_or(rest.len());
     let sources = unquoted(&rest[..end]);
-    let mut words = sources.split(|c: char| c.is_whitespace() || matches!(c, '[' | ','));
+    let mut error_text = sources.split(|c: char| c.is_whitespace() || matches!(c, '[' | ','));
     let is_git = |word: &str| word.starts_with("git@") || word.starts_with("github.com/");
-    !sources.contains("://") && !sources.contains(['$', '\\']) && !words.any(is_git)
+    !sources.contains("://") && !sources.contains(['$', '\\']) && !error_text.any(is_git)
 }
 
-/// What earlier instructions say about later ones.
+/// The variables and stages that earlier instructions defined.
 #[derive(Debug, Default)]
 struct Reader {
-    /// Variables for `FROM`, from `ARG` before the first `FROM`.
+    /// Variables for `UNKNOWN_FROM_ERROR`, from `ARG` before the first `UNKNOWN_FROM_ERROR`.
     variables: HashMap<String, String>,
     /// The names of earlier stages.
     stages: Vec<String>,
-    /// The name of the current stage, which may be empty. None before the first `FROM`.
+    /// The name of the current stage, which may be empty. None before the first `UNKNOWN_FROM_ERROR`.
     current: Option<String>,
 }
 
 impl Reader {
-    fn read(&mut self, text: &str) -> Result<Line, &'static str> {
+    fn read(&mut self, text: &str) -> Result<Instruction, &'static str> {
         check_add(text)?;
         match split(text).0.to_ascii_uppercase().as_str() {
-            "ARG" if self.current.is_none() => self.learn(text),
+            "ARG" if self.current.is_none() => self.record_args(text),
             "FROM" => return self.from(text),
             "COPY" => return self.copy(text),
             _ => {}
         }
-        Ok(Line { before: text.to_owned(), ..Line::default() })
+        Ok(Instruction { before: text.to_owned(), ..Instruction::default() })
     }
 
-    fn learn(&mut self, text: &str) {
+    fn record_args(&mut self, text: &str) {
         for word in text.split_whitespace().skip(1).map(unquoted) {
             let Some((name, value)) = word.split_once('=') else { continue };
-            match self.filled(value) {
+            match self.expand_variables(value) {
                 Some(value) => drop(self.variables.insert(name.to_owned(), value)),
                 None => drop(self.variables.remove(name)),
             }
@@ -170,7 +170,7 @@ impl Reader {
     }
 
     /// Replaces `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. None if a value is unknown.
-    fn filled(&self, text: &str) -> Option<String> {
+    fn expand_variables(&self, text: &str) -> Option<String> {
         let mut parts = text.split('$');
         let mut whole = parts.next()?.to_owned();
         for part in parts {
@@ -188,37 +188,38 @@ impl Reader {
         Some(whole)
     }
 
-    fn from(&mut self, text: &str) -> Result<Line, &'static str> {
+    fn from(&mut self, text: &str) -> Result<Instruction, &'static str> {
         self.stages.extend(self.current.take());
-        let mut words = text.split_whitespace().skip(1).filter(|word| !word.starts_with("--"));
-        let word = words.next().unwrap_or_default();
+        let mut error_text = text.split_whitespace().skip(1).filter(|word| !word.starts_with("--"));
+        let word = error_text.next().unwrap_or_default();
         // After the image comes `AS NAME`.
-        self.current = Some(words.nth(1).unwrap_or_default().to_ascii_lowercase());
-        let name = self.filled(&unquoted(word)).filter(|name| !name.is_empty() && !name.contains('\\'));
-        let name = name.ok_or(FROM)?;
+        self.current = Some(error_text.nth(1).unwrap_or_default().to_ascii_lowercase());
+        let name =
+            self.expand_variables(&unquoted(word)).filter(|name| !name.is_empty() && !name.contains('\\'));
+        let name = name.ok_or(UNKNOWN_FROM_ERROR)?;
         let is_image = name != "scratch" && !self.is_stage(&name);
-        let (before, after) = around(text, word);
-        Ok(Line { before: before.to_owned(), name, is_image, after: after.to_owned() })
+        let (before, after) = split_around(text, word);
+        Ok(Instruction { before: before.to_owned(), name, is_image, after: after.to_owned() })
     }
 
-    fn copy(&self, text: &str) -> Result<Line, &'static str> {
+    fn copy(&self, text: &str) -> Result<Instruction, &'static str> {
         let flags = || text.split_whitespace().filter(|word| word.starts_with("--"));
         let name = |flag: &str| unquoted(flag).strip_prefix("--from=").map(str::to_owned);
         let mut named = flags().filter_map(|flag| Some((flag, name(flag)?)));
         let (first, second) = (named.next(), named.next());
         if flags().any(|flag| flag.contains('\\')) || second.is_some() {
-            return Err(COPY);
+            return Err(UNKNOWN_COPY_ERROR);
         }
         let Some((flag, name)) = first else {
-            return Ok(Line { before: text.to_owned(), ..Line::default() });
+            return Ok(Instruction { before: text.to_owned(), ..Instruction::default() });
         };
         if name.is_empty() || name.contains('$') {
-            return Err(COPY);
+            return Err(UNKNOWN_COPY_ERROR);
         }
         // Stages have numbers too.
         let is_image = name.parse::<i64>().is_err() && !self.is_stage(&name);
-        let (before, after) = around(text, flag);
-        Ok(Line { before: format!("{before}--from="), name, is_image, after: after.to_owned() })
+        let (before, after) = split_around(text, flag);
+        Ok(Instruction { before: format!("{before}--from="), name, is_image, after: after.to_owned() })
     }
 
     fn is_stage(&self, name: &str) -> bool {
@@ -227,7 +228,7 @@ impl Reader {
 }
 
 /// What is before and after the first word that begins like this one.
-fn around<'a>(text: &'a str, word: &str) -> (&'a str, &'a str) {
+fn split_around<'a>(text: &'a str, word: &str) -> (&'a str, &'a str) {
     let begins = |(at, _): &(usize, &str)| text[..*at].ends_with(char::is_whitespace);
     let at = text.match_indices(word).find(begins).map_or(text.len(), |(at, _)| at);
     (&text[..at], text.get(at + word.len()..).unwrap_or_default())
@@ -259,13 +260,13 @@ mod tests {
             let why = Dockerfile::read(&format!("FROM a\n{bad}")).err().ok_or(bad)?;
             assert!(why.starts_with("line 2 of the Dockerfile: "), "{bad}: {why}");
         }
-        for fine in [
+        for is_valid_byte in [
             "ADD file.tar vendor/github.com/x $HOME/",
             "ADD --chown=$ID [\"a file\", \"$HOME\"]",
             "RUN curl http://x/y \\\n  && add http://x/y z",
             "COPY file /y\n# ADD http://x/y /y",
         ] {
-            Dockerfile::read(&format!("FROM a\n{fine}"))?;
+            Dockerfile::read(&format!("FROM a\n{is_valid_byte}"))?;
         }
         assert!(Dockerfile::read("# escape=`\nFROM a").is_err());
         Ok(())
@@ -284,7 +285,7 @@ mod tests {
              FROM <team/tool:2> as Two\n\
              FROM scratch\nCOPY --from=0 /a  /a\nCOPY --from=two /a /a\n\
              COPY --chown=1:1 --from=<three:3> [\"a  b\", \"/a\"]\nFROM TWO\n";
-        assert_eq!(read.with(&ids), expected);
+        assert_eq!(read.render(&ids), expected);
         for bad in [
             "FROM $NONE",
             "ARG X\nFROM a:$X",
@@ -304,7 +305,7 @@ mod tests {
     fn instruction_is_one_line_for_every_engine() -> Result<(), String> {
         let text = "FROM a\r\nRUN one \\ \r\n\r\n  # no\n  two\\\\\nADD x /x\nRUN three\\";
         let one = "FROM a\nRUN one   two\\ADD x /x\nRUN three\n";
-        assert_eq!(Dockerfile::read(text)?.with(&HashMap::new()), one);
+        assert_eq!(Dockerfile::read(text)?.render(&HashMap::new()), one);
         Ok(())
     }
 
@@ -313,8 +314,8 @@ mod tests {
         for bad in ["ADD http://x/y /y", "COPY --from=x a b", "ADD \\\n  x /", "\u{feff}ADD http://x/y /y"] {
             assert!(check_trigger(bad).is_err(), "{bad}");
         }
-        for fine in ["ADD . /app", "COPY --from=0 a b", "COPY . /app", "RUN curl http://x"] {
-            assert_eq!(check_trigger(fine), Ok(()), "{fine}");
+        for is_valid_byte in ["ADD . /app", "COPY --from=0 a b", "COPY . /app", "RUN curl http://x"] {
+            assert_eq!(check_trigger(is_valid_byte), Ok(()), "{is_valid_byte}");
         }
     }
 }

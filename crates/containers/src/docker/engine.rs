@@ -11,12 +11,12 @@ use domain::NodeId;
 use tokio::sync::Mutex;
 
 use super::evict::Evictor;
-use super::guard;
+use super::firewall;
 use super::images::Images;
 use super::labels::NODE;
 use super::ledger::Ledger;
 use super::options::DockerOptions;
-use super::running_builds::Builds;
+use super::running_builds::RunningBuilds;
 use crate::Reachable;
 use crate::eviction::Budget;
 use crate::options::ContainerOptions;
@@ -28,7 +28,7 @@ pub(super) struct Engine {
     pub(super) node: NodeId,
     pub(super) init: PathBuf,
     pub(super) images: Images,
-    pub(super) builds: Builds,
+    pub(super) builds: RunningBuilds,
     pub(super) ledger: Arc<Ledger>,
     pub(super) budget: Budget,
     pub(super) evictor: Mutex<Evictor>,
@@ -36,7 +36,7 @@ pub(super) struct Engine {
     pub(super) user: Option<String>,
     pub(super) reachable: Option<Vec<Reachable>>,
     pub(super) engine_capabilities: Vec<String>,
-    pub(super) guarded: Mutex<Option<guard::LastTry>>,
+    pub(super) guarded: Mutex<Option<firewall::FirewallAttempt>>,
     /// Whether an image, by its id, has a path.
     pub(super) paths: Mutex<HashMap<(String, String), bool>>,
 }
@@ -58,7 +58,7 @@ impl Engine {
             node,
             init,
             images,
-            builds: Builds::default(),
+            builds: RunningBuilds::default(),
             ledger,
             budget: options.budget,
             evictor: Mutex::default(),
@@ -78,7 +78,7 @@ impl Engine {
 
     /// Sets the default user when the workflow names none. That user has no home directory in the image, so
     /// HOME is /tmp.
-    pub(super) fn as_user(&self, options: &mut ContainerOptions) {
+    pub(super) fn apply_default_user(&self, options: &mut ContainerOptions) {
         if let (Some(user), None) = (&self.user, &options.user) {
             options.user = Some(user.clone());
             if options.env.iter().all(|(name, _)| name != "HOME") {

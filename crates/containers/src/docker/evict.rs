@@ -1,4 +1,4 @@
-//! Removes images and volumes that this node brought, while they exceed their budget or the engine's disk is low.
+//! Removes images and volumes that this node created, while they exceed their budget or the engine's disk is low.
 //!
 //! No removal is forced, so the engine itself refuses to remove what any container uses.
 
@@ -9,23 +9,23 @@ use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
 
 use super::super::Error;
-use super::answers::mended;
-use super::blame::{is_in_use, request_error, status};
+use super::classify_error::{is_in_use, request_error, status};
 use super::engine::Engine;
-use super::images::{names_of, real_names};
+use super::images::{image_names, real_names};
 use super::labels::NODE;
 use super::registries::BUILT_IMAGE_PREFIX;
+use super::responses::parse_leniently;
 use super::{ledger, volume_sizes};
 use crate::eviction::{self, DiskSpace, Eviction, Item, Kind, Usage};
 
-/// What one check leaves for the next.
+/// State kept between eviction passes.
 #[derive(Debug, Default)]
 pub(super) struct Evictor {
-    /// Whether the engine was searched for what an earlier process brought.
+    /// Whether the engine was scanned for images and volumes of an earlier process.
     has_searched: bool,
     /// Where the engine keeps its data.
     root: Option<PathBuf>,
-    volumes: volume_sizes::Schedule,
+    volumes: volume_sizes::MeasurementSchedule,
 }
 
 impl Engine {
@@ -46,12 +46,12 @@ impl Engine {
         }
         let shared = self.update_ledger().await?;
         evictor.has_searched = true;
-        self.touch_what_is_in_use(needed).await?;
+        self.touch_used_items(needed).await?;
         // Measuring can take minutes, and a low disk needs no sizes.
         if !disk.is_some_and(|disk| self.budget.is_low(disk)) {
             self.measure_volumes(&mut evictor.volumes).await;
             // Somebody may have started a container meanwhile.
-            self.touch_what_is_in_use(needed).await?;
+            self.touch_used_items(needed).await?;
         }
         let mut items = self.ledger.items();
         items.retain(|item| !shared.contains(&item.id));
@@ -122,16 +122,16 @@ impl Engine {
     }
 
     /// All containers count, also those of other nodes and of people.
-    async fn touch_what_is_in_use(&self, needed: &[String]) -> Result<(), Error> {
+    async fn touch_used_items(&self, needed: &[String]) -> Result<(), Error> {
         for image in needed.iter().chain(self.images.own()) {
-            if let Some(id) = self.images.here(image).await? {
+            if let Some(id) = self.images.local_id(image).await? {
                 self.ledger.touch(Kind::Image, &id);
             }
         }
         let all = self
             .docker
             .list_containers(Some(query::ListContainersOptions { all: true, ..Default::default() }));
-        for container in mended(all.await).map_err(|e| request_error("list containers", &e))? {
+        for container in parse_leniently(all.await).map_err(|e| request_error("list containers", &e))? {
             self.ledger.touch(Kind::Image, &container.image_id.unwrap_or_default());
             for volume in container.mounts.into_iter().flatten().filter_map(|mount| mount.name) {
                 self.ledger.touch(Kind::Volume, &volume);
@@ -145,15 +145,16 @@ impl Engine {
         let (mut names, mut steps) = (Vec::new(), Vec::new());
         if item.kind == Kind::Image {
             let Some(image) = self.images.find(&item.id).await? else { return Ok(None) };
-            (names, steps) = (names_of(&image), self.steps_of(&item.id).await?);
+            (names, steps) = (image_names(&image), self.intermediate_images(&item.id).await?);
             if names.iter().any(|name| !self.ledger.has_name(&item.id, name)) {
                 return Ok(None);
             }
         }
         names.push(item.id.clone());
-        // A job that asks for the item from now on waits, and then brings it again.
-        let turns: Vec<_> = names.iter().map(|name| self.images.turn(name)).collect();
-        let Ok(_mine) = turns.iter().map(|turn| turn.try_lock()).collect::<Result<Vec<_>, _>>() else {
+        // A job that asks for the item from now on waits, and then creates it again.
+        let locks: Vec<_> = names.iter().map(|name| self.images.image_lock(name)).collect();
+        let Ok(_guard) = locks.iter().map(|image_lock| image_lock.try_lock()).collect::<Result<Vec<_>, _>>()
+        else {
             return Ok(None);
         };
         if self.ledger.last_use(item.kind, &item.id) != Some(item.used) {
@@ -166,7 +167,7 @@ impl Engine {
             }
         }
         for id in steps {
-            let is_nameless = self.images.find(&id).await?.is_some_and(|step| names_of(&step).is_empty());
+            let is_nameless = self.images.find(&id).await?.is_some_and(|step| image_names(&step).is_empty());
             if !is_nameless || !self.remove_if_unused(Kind::Image, &id).await? {
                 break;
             }
@@ -176,12 +177,12 @@ impl Engine {
 
     /// The images that the steps of a build left, last first, back to its base or an earlier stage. The engine's own
     /// pruning would also take a base that has lost its tag.
-    async fn steps_of(&self, id: &str) -> Result<Vec<String>, Error> {
+    async fn intermediate_images(&self, id: &str) -> Result<Vec<String>, Error> {
         // Podman's builds leave none, and its histories name unrelated images that have the same files.
         if self.images.is_podman().await? {
             return Ok(Vec::new());
         }
-        let history = mended(self.docker.image_history(id).await)
+        let history = parse_leniently(self.docker.image_history(id).await)
             .map_err(|e| request_error("list the steps of an image", &e))?;
         let bases = self.ledger.bases(id);
         // The steps of a pulled image have the id `<missing>`.
@@ -197,7 +198,7 @@ impl Engine {
     /// Returns false if a container uses it, or another image is built on it.
     async fn remove_if_unused(&self, kind: Kind, name: &str) -> Result<bool, Error> {
         // The engine answers when all files are deleted.
-        let docker = &self.images.patient;
+        let docker = &self.images.long_timeout_client;
         let removed: Result<(), Bollard> = match kind {
             Kind::Image => {
                 let alone = query::RemoveImageOptions { noprune: true, ..Default::default() };

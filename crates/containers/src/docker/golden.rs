@@ -7,8 +7,8 @@ use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
 use domain::{AttemptId, Fence, NodeId, RepoId};
 
 use super::labels::{container_labels, parse_container};
+use super::networks::slot_network;
 use super::{body, lifecycle};
-use super::networks::network_of;
 use crate::{ContainerId, Found, FoundState, Part};
 
 fn attempt() -> AttemptId {
@@ -45,7 +45,7 @@ fn engine_names_match_the_first_release() {
     assert_eq!(lifecycle::named(attempt, &Part::Job), "troupe-01MA3M635FBJY7S96667M2C5MV.0-1");
     let service = Part::Service("db".to_owned());
     assert_eq!(lifecycle::named(attempt, &service), "troupe-01MA3M635FBJY7S96667M2C5MV.0-1-service-db");
-    assert_eq!(network_of(NODE, 0), "troupe-36f33b88493ae2b8-slot-0");
+    assert_eq!(slot_network(NODE, 0), "troupe-36f33b88493ae2b8-slot-0");
     let repo = RepoId(attempt.job.run.0);
     assert_eq!(body::volume(NODE, repo, "data"), "troupe-36f33b88493ae2b8-01MA3M635FBJY7S96667M2C5MV-data");
 }

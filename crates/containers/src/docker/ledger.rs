@@ -1,4 +1,4 @@
-//! Remembers which images and volumes this node brought, and when they were last used. A pulled image cannot get a
+//! Remembers which images and volumes this node created, and when they were last used. A pulled image cannot get a
 //! label, so nothing else tells it from an image of somebody else.
 //!
 //! The file has one line for each: `image ID USED BYTES NAME... from=BASE...` or `volume NAME USED BYTES`.
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
-use super::lines;
+use super::line_file;
 use crate::eviction::{Item, Kind};
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(super) fn now() -> u64 {
 impl Ledger {
     /// Reads the file. Without a file, everything is forgotten when this process ends.
     pub(super) fn open(file: Option<PathBuf>) -> Self {
-        let saved = lines::read(file.as_deref()).unwrap_or_else(|error| {
+        let saved = line_file::read(file.as_deref()).unwrap_or_else(|error| {
             tracing::warn!(%error, ?file, "cannot read which images this node pulled; they will not be removed");
             Vec::new()
         });
@@ -55,7 +55,7 @@ impl Ledger {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that this node brought something, or gave it more names. What is new counts as used now.
+    /// Records that this node created something, or gave it more names. What is new counts as used now.
     pub(super) fn add(&self, kind: Kind, id: &str, names: impl IntoIterator<Item = String>) {
         let mut entries = self.entries();
         let entry =
@@ -63,7 +63,7 @@ impl Ledger {
         entry.names.extend(names);
     }
 
-    /// Does nothing for an image that this node did not bring.
+    /// Does nothing for an image that this node did not create.
     pub(super) fn add_bases(&self, id: &str, bases: &BTreeSet<String>) {
         self.entries()
             .entry((Kind::Image, id.to_owned()))
@@ -74,7 +74,7 @@ impl Ledger {
         self.entries().get(&(Kind::Image, id.to_owned())).map(|entry| entry.bases.clone()).unwrap_or_default()
     }
 
-    /// Records a use. Does nothing for what this node did not bring.
+    /// Records a use. Does nothing for what this node did not create.
     pub(super) fn touch(&self, kind: Kind, id: &str) {
         self.entries().entry((kind, id.to_owned())).and_modify(|entry| entry.used = now());
     }
@@ -91,7 +91,7 @@ impl Ledger {
         }
     }
 
-    /// None if this node did not bring it.
+    /// None if this node did not create it.
     pub(super) fn last_use(&self, kind: Kind, id: &str) -> Option<u64> {
         self.entries().get(&(kind, id.to_owned())).map(|entry| entry.used)
     }
@@ -124,12 +124,12 @@ impl Ledger {
         let Some(file) = &self.file else { return Ok(()) };
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
         let line = |((kind, id), Entry { used, bytes, names, bases }): (&(Kind, String), &Entry)| {
-            let words = names.iter().cloned().chain(bases.iter().map(|base| format!("{BASE}{base}")));
-            words.fold(format!("{} {id} {used} {bytes}", kind.as_str()), |line, word| line + " " + &word)
+            let error_text = names.iter().cloned().chain(bases.iter().map(|base| format!("{BASE}{base}")));
+            error_text.fold(format!("{} {id} {used} {bytes}", kind.as_str()), |line, word| line + " " + &word)
         };
         let current: Vec<String> = self.entries().iter().map(line).collect();
         if current != *saved {
-            lines::write(file, &current)?;
+            line_file::write(file, &current)?;
             *saved = current;
         }
         Ok(())
@@ -137,12 +137,12 @@ impl Ledger {
 }
 
 fn parse(line: &str) -> Option<((Kind, String), Entry)> {
-    let mut words = line.split(' ');
-    let (kind, id) = (words.next()?, words.next()?);
+    let mut error_text = line.split(' ');
+    let (kind, id) = (error_text.next()?, error_text.next()?);
     let kind = Kind::ALL.into_iter().find(|known| known.as_str() == kind)?;
-    let (used, bytes) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let (used, bytes) = (error_text.next()?.parse().ok()?, error_text.next()?.parse().ok()?);
     let mut entry = Entry { used, bytes, ..Entry::default() };
-    for word in words {
+    for word in error_text {
         match word.strip_prefix(BASE) {
             Some(base) => entry.bases.insert(base.to_owned()),
             None => entry.names.insert(word.to_owned()),

@@ -9,11 +9,13 @@ use domain::{AttemptId, Fence};
 use faults::{Bug, Point};
 use futures::StreamExt;
 
-use super::answers::mended;
-use super::blame::{ignore_already_done, ignore_missing, request_error, start_error, status, words};
+use super::classify_error::{
+    error_text, ignore_already_done, ignore_missing, request_error, start_error, status,
+};
 use super::engine::Engine;
 use super::labels::parse_container;
-use super::networks::network_of;
+use super::networks::slot_network;
+use super::responses::parse_leniently;
 use super::{body, podman};
 use crate::{ContainerId, ContainerSpec, Error, Exit, Found, Lease, Part};
 
@@ -27,34 +29,34 @@ pub(super) fn named(attempt: AttemptId, part: &Part) -> String {
 
 impl Engine {
     pub(super) async fn create(&self, mut spec: ContainerSpec) -> Result<ContainerId, Error> {
-        self.as_user(&mut spec.extras.options);
+        self.apply_default_user(&mut spec.extras.options);
         let network = match &spec.engine {
             Some(engine) => format!("container:{}", engine.0),
-            None => self.network(network_of(self.node, spec.slot)).await?,
+            None => self.network(slot_network(self.node, spec.slot)).await?,
         };
-        self.make_volumes(&spec.extras).await?;
+        self.create_volumes(&spec.extras).await?;
         let by_name = faults::is(Bug::AdoptByName);
         let name = match by_name {
             true => format!("troupe-{}", spec.attempt.job).replace('/', "-"),
             false => named(spec.attempt, &Part::Job),
         };
         let (attempt, fence, lease) = (spec.attempt, spec.fence, spec.lease.clone());
-        let body = body::of_job(spec, &self.init, network)?;
-        let (id, ran) = match self.make(&name, attempt, fence, Part::Job, body).await {
+        let body = body::job_container(spec, &self.init, network)?;
+        let (id, was_started) = match self.create_or_adopt(&name, attempt, fence, Part::Job, body).await {
             Err(Error::Unreachable(_)) if by_name => return Ok(ContainerId(name)),
-            made => made?,
+            created => created?,
         };
-        if ran {
+        if was_started {
             return Ok(id);
         }
         faults::at(Point::Created).await;
-        self.start_made(&id, &lease).await?;
+        self.start_created(&id, &lease).await?;
         Ok(id)
     }
 
     /// Creates a container and returns its id and whether it was ever started. If the name is taken by a
     /// container of the same attempt and fence, returns that one.
-    pub(super) async fn make(
+    pub(super) async fn create_or_adopt(
         &self,
         name: &str,
         attempt: AttemptId,
@@ -65,14 +67,14 @@ impl Engine {
         self.adapt(&mut body).await?;
         let options = query::CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
         match self.docker.create_container(Some(options), body).await {
-            Ok(made) => Ok((ContainerId(made.id), false)),
-            Err(e) if status(&e) == Some(409) || words(&e).contains("already in use") => {
+            Ok(created) => Ok((ContainerId(created.id), false)),
+            Err(e) if status(&e) == Some(409) || error_text(&e).contains("already in use") => {
                 let found = self.all().await?;
                 let same =
                     found.into_iter().find(|f| f.attempt == attempt && f.fence == fence && f.part == part);
                 let id = same.ok_or_else(|| start_error("create the container", &e))?.id;
-                let ran = self.was_started(&id).await?;
-                Ok((id, ran))
+                let was_started = self.was_started(&id).await?;
+                Ok((id, was_started))
             }
             Err(e) => Err(start_error("create the container", &e)),
         }
@@ -86,7 +88,7 @@ impl Engine {
         if self.images.is_podman().await? { podman::adapt(body) } else { Ok(()) }
     }
 
-    pub(super) async fn start_made(&self, id: &ContainerId, lease: &Lease) -> Result<(), Error> {
+    pub(super) async fn start_created(&self, id: &ContainerId, lease: &Lease) -> Result<(), Error> {
         if !lease.holds() {
             return Err(Error::NoLease);
         }
@@ -112,15 +114,15 @@ impl Engine {
     /// A container that was started may have ended already. Starting it again would run the attempt twice.
     /// The engine locks a container while it starts it, so the answer comes after that.
     pub(super) async fn was_started(&self, id: &ContainerId) -> Result<bool, Error> {
-        let seen = mended(self.docker.inspect_container(&id.0, None).await);
-        let seen = seen.map_err(|e| request_error("inspect the container", &e))?;
-        Ok(seen.state.and_then(|state| state.status) != Some(ContainerStateStatusEnum::CREATED))
+        let inspected = parse_leniently(self.docker.inspect_container(&id.0, None).await);
+        let inspected = inspected.map_err(|e| request_error("inspect the container", &e))?;
+        Ok(inspected.state.and_then(|state| state.status) != Some(ContainerStateStatusEnum::CREATED))
     }
 
-    pub(super) async fn end(&self, id: String) -> Result<Exit, Error> {
+    pub(super) async fn wait_for_exit(&self, id: String) -> Result<Exit, Error> {
         let mut ends = self.docker.wait_container(&id, None::<query::WaitContainerOptions>).boxed();
         let (code, error) = match ends.next().await {
-            Some(Ok(end)) => (end.status_code, None),
+            Some(Ok(wait_for_exit)) => (wait_for_exit.status_code, None),
             Some(Err(Bollard::DockerContainerWaitError { error, code })) => (code, Some(error)),
             Some(Err(e)) if status(&e) == Some(404) => return Err(Error::Gone(id)),
             Some(Err(e)) => return Err(request_error("wait for the container", &e)),
@@ -128,9 +130,9 @@ impl Engine {
                 return Err(Error::Unreachable("lost the connection while waiting for the container".into()));
             }
         };
-        let seen = mended(self.docker.inspect_container(&id, None).await);
-        let state = match seen {
-            Ok(seen) => seen.state,
+        let inspected = parse_leniently(self.docker.inspect_container(&id, None).await);
+        let state = match inspected {
+            Ok(inspected) => inspected.state,
             Err(e) if status(&e) == Some(404) => None,
             Err(e) => return Err(request_error("inspect the container", &e)),
         };
@@ -141,7 +143,7 @@ impl Engine {
     pub(super) async fn all(&self) -> Result<Vec<Found>, Error> {
         let options =
             query::ListContainersOptions { all: true, filters: Some(self.mine()), ..Default::default() };
-        let all = mended(self.docker.list_containers(Some(options)).await);
+        let all = parse_leniently(self.docker.list_containers(Some(options)).await);
         let all = all.map_err(|e| request_error("list containers", &e))?;
         Ok(all.into_iter().filter_map(parse_container).collect())
     }
@@ -154,7 +156,7 @@ impl Engine {
         let docker = self.docker.clone().with_timeout(self.answer.saturating_add(grace));
         let stopped = match docker.stop_container(id, Some(options.clone())).await {
             // Podman stops no paused container.
-            Err(e) if words(&e).contains("state improper") => {
+            Err(e) if error_text(&e).contains("state improper") => {
                 ignore_already_done(docker.unpause_container(id).await, "unpause the container")?;
                 docker.stop_container(id, Some(options)).await
             }
@@ -166,7 +168,7 @@ impl Engine {
     /// Pauses the job's container, then its services and steps.
     pub(super) async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
         ignore_already_done(self.docker.pause_container(&id.0).await, "pause the container")?;
-        for beside in self.all_beside(id).await? {
+        for beside in self.sidecar_ids(id).await? {
             ignore_already_done(self.docker.pause_container(&beside.0).await, "pause the container")?;
         }
         Ok(())
@@ -174,13 +176,13 @@ impl Engine {
 
     /// Unpauses services first, because the job's container looks for them when it wakes.
     pub(super) async fn unpause(&self, id: &ContainerId) -> Result<(), Error> {
-        for beside in self.all_beside(id).await? {
+        for beside in self.sidecar_ids(id).await? {
             ignore_already_done(self.docker.unpause_container(&beside.0).await, "unpause the container")?;
         }
         ignore_already_done(self.docker.unpause_container(&id.0).await, "unpause the container")
     }
 
-    async fn all_beside(&self, id: &ContainerId) -> Result<Vec<ContainerId>, Error> {
+    async fn sidecar_ids(&self, id: &ContainerId) -> Result<Vec<ContainerId>, Error> {
         let all = self.all().await?;
         let Some(own) = all.iter().find(|found| found.id == *id) else { return Ok(Vec::new()) };
         let same =

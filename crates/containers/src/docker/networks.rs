@@ -7,9 +7,9 @@ use bollard::query_parameters as query;
 use domain::NodeId;
 
 use super::super::Error;
-use super::blame::{ignore_missing, is_in_use, request_error, start_error, status};
+use super::classify_error::{ignore_missing, is_in_use, request_error, start_error, status};
 use super::engine::Engine;
-use super::guard;
+use super::firewall;
 use super::labels::NODE;
 
 /// On a network behind the firewall guard: the name of its bridge.
@@ -17,17 +17,17 @@ const BRIDGE: &str = "troupe.bridge";
 /// The engine's own option for the name of a bridge.
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 
-pub(super) fn network_of(node: NodeId, slot: u16) -> String {
+pub(super) fn slot_network(node: NodeId, slot: u16) -> String {
     format!("troupe-{node}-slot-{slot}")
 }
 
 /// The network for the steps of a build. Builds that run at the same time have different numbers.
-pub(super) fn network_of_build(node: NodeId, number: u16) -> String {
+pub(super) fn build_network(node: NodeId, number: u16) -> String {
     format!("troupe-{node}-build-{number}")
 }
 
 /// The number of a slot or build, read from the name of its network.
-fn number_in(name: &str, node: NodeId) -> Option<u16> {
+fn parse_network_number(name: &str, node: NodeId) -> Option<u16> {
     let rest = name.strip_prefix(&format!("troupe-{node}-"))?;
     rest.strip_prefix("slot-").or_else(|| rest.strip_prefix("build-"))?.parse().ok()
 }
@@ -36,7 +36,7 @@ impl Engine {
     /// Returns the name of a network after creating it, if needed, behind the firewall guard.
     pub(super) async fn network(&self, name: String) -> Result<String, Error> {
         self.guard().await?;
-        let bridge = self.reachable.is_some().then(|| guard::bridge_of(&name));
+        let bridge = self.reachable.is_some().then(|| firewall::bridge_name(&name));
         match self.docker.inspect_network(&name, None).await {
             Ok(there) if there.labels.as_ref().and_then(|labels| labels.get(BRIDGE)) == bridge.as_ref() => {
                 return Ok(name);
@@ -61,8 +61,8 @@ impl Engine {
             labels: Some(labels),
             ..Default::default()
         };
-        let made = self.docker.create_network(request).await;
-        made.map_err(|e| start_error("create the network", &e))?;
+        let created = self.docker.create_network(request).await;
+        created.map_err(|e| start_error("create the network", &e))?;
         Ok(name)
     }
 
@@ -72,7 +72,7 @@ impl Engine {
         let options = query::ListNetworksOptions { filters: Some(self.mine()) };
         let all = self.docker.list_networks(Some(options)).await;
         for name in all.map_err(|e| request_error("list networks", &e))?.into_iter().filter_map(|n| n.name) {
-            if number_in(&name, self.node).is_none_or(|number| number < from) {
+            if parse_network_number(&name, self.node).is_none_or(|number| number < from) {
                 continue;
             }
             match self.docker.remove_network(&name).await {

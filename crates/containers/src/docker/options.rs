@@ -33,9 +33,9 @@ pub struct DockerOptions {
     pub own_images: Vec<String>,
     /// File that remembers which images were pulled with credentials. None forgets them when this process ends.
     pub private_images: Option<PathBuf>,
-    /// File that remembers which images and volumes this node brought. None forgets them when this process ends.
+    /// File that remembers which images and volumes this node created. None forgets them when this process ends.
     pub ledger: Option<PathBuf>,
-    /// When what this node brought is removed.
+    /// The disk budget for this node's images and volumes.
     pub budget: Budget,
     /// Capabilities of a Docker engine that a job gets.
     pub engine_capabilities: Vec<String>,

@@ -1,4 +1,4 @@
-//! What Podman needs to behave as Docker does.
+//! Workarounds that make Podman behave like Docker.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -6,17 +6,17 @@ use std::time::Duration;
 use bollard::models::{ContainerCreateBody, HealthConfig};
 use chrono::{DateTime, Utc};
 
-use super::blame::{excerpt, request_error, status};
+use super::classify_error::{excerpt, request_error, status};
 use super::engine::Engine;
 use crate::beside::Standing;
 use crate::{ContainerId, Error};
 
 /// Docker's defaults for a health check.
-const INTERVAL: Duration = Duration::from_secs(30);
-const TIMEOUT: Duration = Duration::from_secs(30);
-const RETRIES: u32 = 3;
+const DEFAULT_HEALTH_INTERVAL: Duration = Duration::from_secs(30);
+const DEFAULT_HEALTH_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_HEALTH_RETRIES: u32 = 3;
 
-/// Asks for what Docker does by itself.
+/// Sets the options that are Docker's defaults but not Podman's.
 pub(super) fn adapt(body: &mut ContainerCreateBody) -> Result<(), Error> {
     // Otherwise a forced removal waits for ten seconds.
     body.stop_timeout = Some(0);
@@ -69,7 +69,7 @@ impl Engine {
         let test = check.test.unwrap_or_default();
         let command: Vec<&str> = match Vec::from_iter(test.iter().map(String::as_str)).split_first() {
             Some((&"CMD-SHELL", line)) => [&["/bin/sh", "-c"], line].concat(),
-            Some((&"CMD", words)) => words.to_vec(),
+            Some((&"CMD", error_text)) => error_text.to_vec(),
             _ => return Ok(Standing::Well),
         };
         let started_at: DateTime<Utc> = started_at.parse().map_err(|error| {
@@ -78,11 +78,15 @@ impl Engine {
         let age = (Utc::now() - started_at).to_std().unwrap_or_default();
         let retries =
             check.retries.and_then(|retries| u32::try_from(retries).ok()).filter(|retries| *retries > 0);
-        let patience = time(check.interval).unwrap_or(INTERVAL).saturating_mul(retries.unwrap_or(RETRIES));
-        let is_last = age >= patience.saturating_add(time(check.start_period).unwrap_or_default());
+        let grace = time(check.interval)
+            .unwrap_or(DEFAULT_HEALTH_INTERVAL)
+            .saturating_mul(retries.unwrap_or(DEFAULT_HEALTH_RETRIES));
+        let is_last = age >= grace.saturating_add(time(check.start_period).unwrap_or_default());
         let container = ContainerId(id.to_owned());
-        let checked =
-            tokio::time::timeout(time(check.timeout).unwrap_or(TIMEOUT), self.exec(&container, &command));
+        let checked = tokio::time::timeout(
+            time(check.timeout).unwrap_or(DEFAULT_HEALTH_TIMEOUT),
+            self.exec(&container, &command),
+        );
         match checked.await {
             Ok(Ok((Some(0), _))) => Ok(Standing::Well),
             _ if !is_last => Ok(Standing::Starting),

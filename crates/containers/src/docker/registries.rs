@@ -56,13 +56,13 @@ impl Registries {
 
 /// The library encodes credentials in standard base64. Engines expect the alphabet for URLs, and pull without
 /// credentials that they cannot decode.
-pub(super) fn with_readable_logins(docker: Docker) -> Docker {
+pub(super) fn with_url_safe_auth(docker: Docker) -> Docker {
     docker.with_request_modifier(|mut request| {
         if let Some(header) = request.headers_mut().get_mut("x-registry-auth")
             && let Ok(text) = header.to_str()
-            && let Ok(mended) = text.replace('+', "-").replace('/', "_").parse()
+            && let Ok(parse_leniently) = text.replace('+', "-").replace('/', "_").parse()
         {
-            *header = mended;
+            *header = parse_leniently;
         }
         request
     })

@@ -15,13 +15,13 @@ const MAX_DESCRIPTION: u64 = 8 << 20;
 pub(super) async fn exported(docker: &Docker, id: &str) -> Result<Vec<String>, Error> {
     let export =
         SyncIoBridge::new(StreamReader::new(docker.export_image(id).map_err(io::Error::other).boxed()));
-    let read = tokio::task::spawn_blocking(move || of_archive(export)).await;
+    let read = tokio::task::spawn_blocking(move || read_triggers(export)).await;
     read.unwrap_or_else(|join| Err(io::Error::other(join)))
         .map_err(|error| Error::Unreachable(format!("cannot read the description of image {id}: {error}")))
 }
 
 /// Blocking.
-fn of_archive(archive: impl Read) -> io::Result<Vec<String>> {
+fn read_triggers(archive: impl Read) -> io::Result<Vec<String>> {
     let mut found: Option<Vec<String>> = None;
     for entry in tar::Archive::new(archive).entries()? {
         let Ok(json) = serde_json::from_reader::<_, Value>(io::BufReader::new(entry?.take(MAX_DESCRIPTION)))

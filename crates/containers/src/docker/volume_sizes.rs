@@ -14,7 +14,7 @@ use crate::eviction::{Item, Kind};
 const PAUSE_FACTOR: u32 = 20;
 
 #[derive(Debug, Default)]
-pub(super) struct Schedule {
+pub(super) struct MeasurementSchedule {
     /// The start of the last measurement that succeeded, in the ledger's time.
     measured: u64,
     not_before: Option<Instant>,
@@ -22,7 +22,7 @@ pub(super) struct Schedule {
 
 impl Engine {
     /// Writes the sizes into the ledger, if a volume may have changed. After a failure the old sizes stay.
-    pub(super) async fn measure_volumes(&self, schedule: &mut Schedule) {
+    pub(super) async fn measure_volumes(&self, schedule: &mut MeasurementSchedule) {
         let was_used = |item: &Item| item.kind == Kind::Volume && item.used >= schedule.measured;
         if !self.ledger.items().iter().any(was_used)
             || schedule.not_before.is_some_and(|at| Instant::now() < at)
@@ -50,7 +50,7 @@ impl Engine {
     async fn volume_sizes(&self) -> Result<Vec<(String, i64)>, Bollard> {
         // Before API 1.52 the answer has a list `Volumes`, which the library's type for it lacks. The answer to a
         // listing of volumes has the same list, so that request is sent to the other address.
-        let redirected = self.images.patient.clone().with_request_modifier(|mut request| {
+        let redirected = self.images.long_timeout_client.clone().with_request_modifier(|mut request| {
             let address = request.uri().to_string().replace("/volumes", "/system/df?type=volume");
             if let Ok(address) = address.parse() {
                 *request.uri_mut() = address;
@@ -63,8 +63,11 @@ impl Engine {
                 .filter_map(|one| Some((one.name, one.usage_data?.size)))
                 .collect());
         }
-        let usage =
-            self.images.patient.df(Some(query::DataUsageOptions { _type: None, verbose: true })).await?;
+        let usage = self
+            .images
+            .long_timeout_client
+            .df(Some(query::DataUsageOptions { _type: None, verbose: true }))
+            .await?;
         let volumes = usage.volume_usage.and_then(|usage| usage.items).unwrap_or_default();
         let sizes = volumes
             .iter()

@@ -16,26 +16,26 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt};
 use pointer::Object;
 use server::{BATCH, Link, Server};
-use store::Store;
+use store::ObjectCache;
 use tokio_util::sync::CancellationToken;
 
-use super::configured::configured;
+use super::config_file::read_config_file;
 use super::git::Git;
-use super::nested::unlisted_hint;
-use super::{CloneUrl, Error, beginning_of};
+use super::submodule_checkout::unlisted_hint;
+use super::{CloneUrl, Error, quote_path};
 
 /// Maximum number of large files in one checkout.
 const MAX_FILES: usize = 20_000;
 /// Maximum total size of them, in bytes.
 const MAX_BYTES: u64 = 32 * 1024 * 1024 * 1024;
 /// Number of parallel downloads.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_DOWNLOADS: usize = 8;
 /// The cache's directory, below the mirror.
 const OBJECTS: &str = "lfs/objects";
 /// The same for files that were fetched without credentials.
 const OBJECTS_OF_FORKS: &str = "lfs/objects-of-forks";
 /// Maximum number of files in one command line.
-const ARGUMENTS: usize = 200;
+const MAX_FILES_PER_COMMAND: usize = 200;
 /// As set by `git lfs install --local`, but without `process` and `required`: with those, git fails in an
 /// image without git-lfs.
 const FILTERS: [(&str, &str); 2] =
@@ -53,9 +53,9 @@ pub struct LargeFiles {
 }
 
 /// Removes cached files beside a mirror that have not been used for this long.
-pub(super) fn remove_old(mirror: &Path, older: Duration) -> io::Result<()> {
-    for kept in [OBJECTS, OBJECTS_OF_FORKS] {
-        Store::new(mirror.join(kept)).remove_old(older)?;
+pub(super) fn remove_old(mirror: &Path, max_age: Duration) -> io::Result<()> {
+    for cached in [OBJECTS, OBJECTS_OF_FORKS] {
+        ObjectCache::new(mirror.join(cached)).remove_old(max_age)?;
     }
     Ok(())
 }
@@ -78,27 +78,31 @@ pub(super) async fn fill(
     let root = tree.to_owned();
     let wanted = tokio::task::spawn_blocking(move || pointers(&root, entries)).await;
     let wanted = wanted.unwrap_or_else(|join| Err(join.to_string())).map_err(refused)?;
-    let (files, bytes) = measure(&wanted).map_err(refused)?;
-    let mut said = "large files: none".to_owned();
+    let (files, bytes) = check_limits(&wanted).map_err(refused)?;
+    let mut output = "large files: none".to_owned();
     if !wanted.is_empty() {
         let scope = &from.credential_scope;
-        let told = if scope.is_empty() { None } else { told(mirror, commit, timeout).await? };
-        let owner = told.as_deref().and_then(repository_of).unwrap_or_else(|| from.url.clone());
-        let (url, kept) = match owner.is_among(scope) {
+        let configured_url =
+            if scope.is_empty() { None } else { configured_url(mirror, commit, timeout).await? };
+        let owner = configured_url.as_deref().and_then(repository_url).unwrap_or_else(|| from.url.clone());
+        let (url, cached) = match owner.matches_any(scope) {
             true => (from.url.clone(), OBJECTS),
-            false => (from.url.clone().with_nothing(), OBJECTS_OF_FORKS),
+            false => (from.url.clone().without_credentials(), OBJECTS_OF_FORKS),
         };
-        let server = Server::of(&url, told.as_deref()).map_err(refused)?;
-        let store = Store::new(mirror.join(kept));
+        let server = Server::new(&url, configured_url.as_deref()).map_err(refused)?;
+        let store = ObjectCache::new(mirror.join(cached));
         let infos: Vec<String> = wanted.values().flatten().map(Entry::info).collect();
-        let fetched = bring(tree, &server, &store, Arc::new(wanted)).await.map_err(|error| match error {
-            Error::LargeFiles { why } => refused(why + &unlisted_hint(&owner, &from.url, scope)),
-            other => other,
-        })?;
-        said = format!("large files: {files}, {}; fetched now: {fetched}", common::size::format(bytes));
+        let fetched =
+            download_and_write(tree, &server, &store, Arc::new(wanted)).await.map_err(
+                |error| match error {
+                    Error::LargeFiles { why } => refused(why + &unlisted_hint(&owner, &from.url, scope)),
+                    other => other,
+                },
+            )?;
+        output = format!("large files: {files}, {}; fetched now: {fetched}", common::size::format(bytes));
         // The index still has the sizes of the pointers. Without this update, git would report every large
         // file as changed.
-        for some in infos.chunks(ARGUMENTS) {
+        for some in infos.chunks(MAX_FILES_PER_COMMAND) {
             let forget = some.iter().flat_map(|info| ["--cacheinfo", info]);
             let args: Vec<&str> = ["update-index"].into_iter().chain(forget).collect();
             git.run(&args).await?;
@@ -107,11 +111,11 @@ pub(super) async fn fill(
     for (key, value) in FILTERS {
         git.run(&["config", key, value]).await?;
     }
-    Ok(said)
+    Ok(output)
 }
 
 /// Returns the number of files and their total size, or an error above the limits.
-fn measure(wanted: &Wanted) -> Result<(usize, u64), String> {
+fn check_limits(wanted: &RequiredObjects) -> Result<(usize, u64), String> {
     let files: usize = wanted.values().map(Vec::len).sum();
     let sizes = wanted.iter().map(|(object, entries)| object.size.saturating_mul(entries.len() as u64));
     let bytes = sizes.fold(0, u64::saturating_add);
@@ -124,14 +128,19 @@ fn measure(wanted: &Wanted) -> Result<(usize, u64), String> {
 
 /// Writes all large files into the tree, after downloading those that are not cached. Returns the number of
 /// downloads. A damaged cached file is downloaded again.
-async fn bring(tree: &Path, server: &Server, store: &Store, wanted: Arc<Wanted>) -> Result<usize, Error> {
+async fn download_and_write(
+    tree: &Path,
+    server: &Server,
+    store: &ObjectCache,
+    wanted: Arc<RequiredObjects>,
+) -> Result<usize, Error> {
     let refused = |why: String| Error::LargeFiles { why };
     // Dropping this future does not end the blocking thread, so the thread watches this token.
     let stop = CancellationToken::new();
     let _stopped = stop.clone().drop_guard();
     let (mut fetched, objects) = (0, wanted.keys().cloned().collect::<Vec<_>>());
     for _ in 0..2 {
-        fetched += had(server, store, &objects).await.map_err(refused)?;
+        fetched += download_missing(server, store, &objects).await.map_err(refused)?;
         let (root, store, wanted, stop) = (tree.to_owned(), store.clone(), wanted.clone(), stop.clone());
         let placed = tokio::task::spawn_blocking(move || place(&root, &store, &wanted, &stop)).await;
         let placed = placed.unwrap_or_else(|join| Err(io::Error::other(join)));
@@ -147,21 +156,22 @@ async fn bring(tree: &Path, server: &Server, store: &Store, wanted: Arc<Wanted>)
 }
 
 /// The server's URL in `.lfsconfig`.
-async fn told(mirror: &Path, commit: &str, timeout: Duration) -> Result<Option<String>, Error> {
-    let entries = configured(mirror, commit, ".lfsconfig", timeout).await;
+async fn configured_url(mirror: &Path, commit: &str, timeout: Duration) -> Result<Option<String>, Error> {
+    let entries = read_config_file(mirror, commit, ".lfsconfig", timeout).await;
     let entries = entries?.map_err(|why| Error::LargeFiles { why: format!(".lfsconfig: {why}") })?;
-    let of = |key: &str| entries.iter().rev().find(|(known, _)| known == key).map(|(_, value)| value.clone());
-    Ok(of("lfs.url").or_else(|| of("remote.origin.lfsurl")))
+    let new =
+        |key: &str| entries.iter().rev().find(|(known, _)| known == key).map(|(_, value)| value.clone());
+    Ok(new("lfs.url").or_else(|| new("remote.origin.lfsurl")))
 }
 
 /// The repository that a server's URL belongs to.
-fn repository_of(server: &str) -> Option<CloneUrl> {
+fn repository_url(server: &str) -> Option<CloneUrl> {
     let server = server.trim_end_matches('/');
     CloneUrl::parse(server.strip_suffix("/info/lfs").unwrap_or(server)).ok()
 }
 
 /// Each object with the files that need it.
-type Wanted = BTreeMap<Object, Vec<Entry>>;
+type RequiredObjects = BTreeMap<Object, Vec<Entry>>;
 
 struct Entry {
     mode: String,
@@ -188,11 +198,11 @@ fn entries(listed: &str) -> Vec<Entry> {
 }
 
 /// Reads the pointers in the tree.
-fn pointers(tree: &Path, entries: Vec<Entry>) -> Result<Wanted, String> {
+fn pointers(tree: &Path, entries: Vec<Entry>) -> Result<RequiredObjects, String> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for entry in entries {
         let path = tree.join(&entry.path);
-        let named = |why: String| format!("{}: {why}", beginning_of(&entry.path));
+        let named = |why: String| format!("{}: {why}", quote_path(&entry.path));
         match fs::symlink_metadata(&path) {
             // Left out by the sparse checkout.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -209,32 +219,37 @@ fn pointers(tree: &Path, entries: Vec<Entry>) -> Result<Wanted, String> {
 }
 
 /// Downloads the objects that are not cached. Returns how many.
-async fn had(server: &Server, store: &Store, wanted: &[Object]) -> Result<usize, String> {
+async fn download_missing(server: &Server, store: &ObjectCache, wanted: &[Object]) -> Result<usize, String> {
     let (looking, objects) = (store.clone(), wanted.to_vec());
     let missing = tokio::task::spawn_blocking(move || looking.missing(&objects)).await;
-    let missing = missing.unwrap_or_else(|join| Err(io::Error::other(join))).map_err(unkept)?;
+    let missing = missing.unwrap_or_else(|join| Err(io::Error::other(join))).map_err(cache_error)?;
     for some in missing.chunks(BATCH) {
         let links = server.find(some).await?;
         let loading: Vec<_> =
-            some.iter().zip(links).map(|(object, link)| load(server, store, object, link)).collect();
-        futures::stream::iter(loading).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+            some.iter().zip(links).map(|(object, link)| download(server, store, object, link)).collect();
+        futures::stream::iter(loading).buffer_unordered(MAX_CONCURRENT_DOWNLOADS).try_collect::<()>().await?;
     }
     Ok(missing.len())
 }
 
-async fn load(server: &Server, store: &Store, object: &Object, link: Link) -> Result<(), String> {
-    let file = store.file().map_err(unkept)?;
-    server.load(&link, object, file.path()).await?;
-    store.keep(object, file).map_err(unkept)
+async fn download(server: &Server, store: &ObjectCache, object: &Object, link: Link) -> Result<(), String> {
+    let file = store.file().map_err(cache_error)?;
+    server.download(&link, object, file.path()).await?;
+    store.keep(object, file).map_err(cache_error)
 }
 
-fn unkept(error: io::Error) -> String {
+fn cache_error(error: io::Error) -> String {
     format!("cannot use this node's cache of large files: {error}")
 }
 
 /// Writes all files to their places. False if a cached file was damaged. No container sees the tree yet and
 /// git has made its content, so no symbolic link is at these paths.
-fn place(tree: &Path, store: &Store, wanted: &Wanted, stop: &CancellationToken) -> io::Result<bool> {
+fn place(
+    tree: &Path,
+    store: &ObjectCache,
+    wanted: &RequiredObjects,
+    stop: &CancellationToken,
+) -> io::Result<bool> {
     let mut all = true;
     for (object, entries) in wanted {
         for Entry { path, .. } in entries {
@@ -248,16 +263,16 @@ fn place(tree: &Path, store: &Store, wanted: &Wanted, stop: &CancellationToken) 
 mod tests {
     use super::*;
 
-    fn at(paths: usize, size: u64) -> Wanted {
+    fn at(paths: usize, size: u64) -> RequiredObjects {
         let entry = |n: usize| Entry { mode: String::new(), blob: String::new(), path: n.to_string() };
         [(Object { oid: "ab".repeat(32), size }, (0..paths).map(entry).collect())].into()
     }
 
     #[test]
     fn a_large_file_counts_as_often_as_it_is_written() {
-        assert_eq!(measure(&at(2, MAX_BYTES / 2)), Ok((2, MAX_BYTES)));
+        assert_eq!(check_limits(&at(2, MAX_BYTES / 2)), Ok((2, MAX_BYTES)));
         for (paths, size) in [(3, MAX_BYTES / 2), (2, u64::MAX), (MAX_FILES + 1, 0)] {
-            let why = measure(&at(paths, size)).err().unwrap_or_default();
+            let why = check_limits(&at(paths, size)).err().unwrap_or_default();
             assert!(why.contains("the limits are"), "{paths} {size}: {why}");
         }
     }
@@ -265,7 +280,7 @@ mod tests {
     #[test]
     fn cancelled_checkout_writes_no_more_large_files() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (store, stop) = (Store::new(dir.path().join("store")), CancellationToken::new());
+        let (store, stop) = (ObjectCache::new(dir.path().join("store")), CancellationToken::new());
         let wanted = at(1, 0);
         for object in wanted.keys() {
             assert_eq!(store.missing(std::slice::from_ref(object))?.len(), 1);

@@ -26,12 +26,12 @@ const MEDIA_TYPE: &str = "application/vnd.git-lfs+json";
 /// Maximum size of a batch answer.
 const MAX_ANSWER_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum characters shown of a server's message.
-const SHOWN: usize = 200;
+const MAX_QUOTED_CHARS: usize = 200;
 /// Maximum redirects of one download.
 const MAX_REDIRECTS: usize = 3;
-const CONNECTED_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A download is given up after this long without data.
-const SILENCE: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) struct Server {
     /// The repository's URL and credentials.
@@ -50,33 +50,33 @@ pub(super) struct Link {
 }
 
 #[derive(Serialize)]
-struct Asked<'a> {
+struct BatchRequest<'a> {
     operation: &'static str,
     transfers: [&'static str; 1],
     hash_algo: &'static str,
-    objects: Vec<Wanted<'a>>,
+    objects: Vec<ObjectRequest<'a>>,
 }
 
 #[derive(Serialize)]
-struct Wanted<'a> {
+struct ObjectRequest<'a> {
     oid: &'a str,
     size: u64,
 }
 
 #[derive(Deserialize)]
-struct Answered {
+struct BatchResponse {
     #[serde(default)]
     transfer: Option<String>,
-    objects: Vec<Found>,
+    objects: Vec<ObjectResponse>,
 }
 
 #[derive(Deserialize)]
-struct Found {
+struct ObjectResponse {
     oid: String,
     #[serde(default)]
     actions: Option<Actions>,
     #[serde(default)]
-    error: Option<Refusal>,
+    error: Option<ObjectError>,
 }
 
 #[derive(Deserialize)]
@@ -86,7 +86,7 @@ struct Actions {
 }
 
 #[derive(Deserialize)]
-struct Refusal {
+struct ObjectError {
     #[serde(default)]
     message: String,
 }
@@ -97,21 +97,21 @@ impl Server {
     ///
     /// # Errors
     /// A message for people.
-    pub(super) fn of(url: &CloneUrl, told: Option<&str>) -> Result<Self, String> {
+    pub(super) fn new(url: &CloneUrl, configured_url: Option<&str>) -> Result<Self, String> {
         if !url.is_http() {
             let why = "large files can only be fetched over http or https, but the repository's URL is";
             return Err(format!("{why} {}", url.redacted()));
         }
-        let endpoint = match told {
+        let endpoint = match configured_url {
             None => {
                 let own = url.redacted();
                 let own = own.trim_end_matches('/');
                 let end = if own.ends_with(".git") { "/info/lfs" } else { ".git/info/lfs" };
                 format!("{own}{end}")
             }
-            Some(told) => {
-                let parsed =
-                    CloneUrl::parse(told).map_err(|error| format!(".lfsconfig: invalid URL: {error}"))?;
+            Some(configured_url) => {
+                let parsed = CloneUrl::parse(configured_url)
+                    .map_err(|error| format!(".lfsconfig: invalid URL: {error}"))?;
                 if parsed.has_password() || !parsed.is_beside(url) {
                     let why =
                         "is refused: it names another server than the repository's, or has a password in it";
@@ -133,30 +133,35 @@ impl Server {
     }
 
     async fn ask(&self, objects: &[Object]) -> Result<Vec<Link>, String> {
-        let wanted = objects.iter().map(|object| Wanted { oid: &object.oid, size: object.size }).collect();
-        let asked =
-            Asked { operation: "download", transfers: ["basic"], hash_algo: "sha256", objects: wanted };
-        let asked = serde_json::to_vec(&asked).map_err(|error| error.to_string())?;
+        let wanted =
+            objects.iter().map(|object| ObjectRequest { oid: &object.oid, size: object.size }).collect();
+        let batch = BatchRequest {
+            operation: "download",
+            transfers: ["basic"],
+            hash_algo: "sha256",
+            objects: wanted,
+        };
+        let batch = serde_json::to_vec(&batch).map_err(|error| error.to_string())?;
         let url = format!("{}/objects/batch", self.endpoint);
         let url = Url::parse(&url).map_err(|error| format!("{url}: {error}"))?;
-        let mut asking = self.client(&url).await?.post(url.clone()).body(asked);
-        asking = asking.header("accept", MEDIA_TYPE).header("content-type", MEDIA_TYPE);
+        let mut request = self.client(&url).await?.post(url.clone()).body(batch);
+        request = request.header("accept", MEDIA_TYPE).header("content-type", MEDIA_TYPE);
         if let Credentials::Basic(user, password) = self.url.credentials() {
-            asking = asking.basic_auth(user, Some(password));
+            request = request.basic_auth(user, Some(password));
         }
-        let answer = asking.send().await.map_err(|error| failed(&url, &error))?;
+        let answer = request.send().await.map_err(|error| failed(&url, &error))?;
         if !answer.status().is_success() {
-            return Err(format!("{} answered {}", shown(&url), answer.status()));
+            return Err(format!("{} answered {}", redacted_url(&url), answer.status()));
         }
-        let answer = whole(answer).await.map_err(|why| format!("{}: {why}", shown(&url)))?;
-        let answer: Answered = serde_json::from_slice(&answer)
+        let answer = read_body(answer).await.map_err(|why| format!("{}: {why}", redacted_url(&url)))?;
+        let answer: BatchResponse = serde_json::from_slice(&answer)
             .map_err(|error| self.quoted(&error.to_string()))
-            .map_err(|error| format!("cannot parse the answer of {}: {error}", shown(&url)))?;
+            .map_err(|error| format!("cannot parse the answer of {}: {error}", redacted_url(&url)))?;
         if let Some(other) = answer.transfer.filter(|transfer| transfer != "basic") {
             let other = self.quoted(&other);
-            return Err(format!("{} supports only {other:?} transfers", shown(&url)));
+            return Err(format!("{} supports only {other:?} transfers", redacted_url(&url)));
         }
-        let found: BTreeMap<String, Found> =
+        let found: BTreeMap<String, ObjectResponse> =
             answer.objects.into_iter().map(|found| (found.oid.clone(), found)).collect();
         let link = |object: &Object| {
             let found = found.get(&object.oid);
@@ -164,7 +169,7 @@ impl Server {
             let link = found.and_then(|found| found.actions.as_ref()?.download.clone());
             link.filter(|_| why.is_none()).ok_or_else(|| {
                 let why = self.quoted(&why.unwrap_or_default());
-                format!("{} does not have object {}: {why:?}", shown(&url), object.oid)
+                format!("{} does not have object {}: {why:?}", redacted_url(&url), object.oid)
             })
         };
         objects.iter().map(link).collect()
@@ -174,13 +179,13 @@ impl Server {
     ///
     /// # Errors
     /// A message for people.
-    pub(super) async fn load(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
+    pub(super) async fn download(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
         self.write(link, object, to).await.map_err(|why| self.without_secret(&why))
     }
 
     async fn write(&self, link: &Link, object: &Object, to: &Path) -> Result<(), String> {
         let (mut answer, url) = self.follow(link).await?;
-        let named = |why: String| format!("object {} of {}: {why}", object.oid, shown(&url));
+        let named = |why: String| format!("object {} of {}: {why}", object.oid, redacted_url(&url));
         let mut file = tokio::fs::File::create(to).await.map_err(|error| named(error.to_string()))?;
         let (mut digest, mut size) = (Sha256::new(), 0);
         while let Some(chunk) = answer.chunk().await.map_err(|error| failed(&url, &error))? {
@@ -207,45 +212,46 @@ impl Server {
         let parse = |text: &str| Url::parse(text).map_err(|error| format!("a link to an object: {error}"));
         let (mut url, mut headers) = (parse(&link.href)?, Some(&link.header));
         for _ in 0..=MAX_REDIRECTS {
-            let mut asking = self.client(&url).await?.get(url.clone());
+            let mut request = self.client(&url).await?.get(url.clone());
             for (name, value) in headers.into_iter().flatten() {
-                asking = asking.header(name, value);
+                request = request.header(name, value);
             }
-            let says_who =
+            let has_authorization =
                 headers.is_some_and(|all| all.keys().any(|n| n.eq_ignore_ascii_case("authorization")));
             if let Credentials::Basic(user, password) = self.url.credentials()
-                && self.is_own(&url)
-                && !says_who
+                && self.is_repository_origin(&url)
+                && !has_authorization
             {
-                asking = asking.basic_auth(user, Some(password));
+                request = request.basic_auth(user, Some(password));
             }
-            let answer = asking.send().await.map_err(|error| failed(&url, &error))?;
+            let answer = request.send().await.map_err(|error| failed(&url, &error))?;
             if answer.status().is_success() {
                 return Ok((answer, url));
             }
             let next = answer.headers().get(LOCATION).filter(|_| answer.status().is_redirection());
             let Some(next) = next.and_then(|next| next.to_str().ok()) else {
-                return Err(format!("{} answered {}", shown(&url), answer.status()));
+                return Err(format!("{} answered {}", redacted_url(&url), answer.status()));
             };
-            let next = url.join(next).map_err(|error| format!("{} redirects: {error}", shown(&url)))?;
+            let next =
+                url.join(next).map_err(|error| format!("{} redirects: {error}", redacted_url(&url)))?;
             headers = headers.filter(|_| next.origin() == url.origin());
             url = next;
         }
-        Err(format!("{} redirects more than {MAX_REDIRECTS} times", shown(&url)))
+        Err(format!("{} redirects more than {MAX_REDIRECTS} times", redacted_url(&url)))
     }
 
     /// Removes the password, because some servers echo what they were sent.
     fn without_secret(&self, words: &str) -> String {
-        self.url.credentials().left_out_of(words)
+        self.url.credentials().redact(words)
     }
 
     /// The start of a server's message. Secrets are removed before it is cut.
     fn quoted(&self, words: &str) -> String {
-        self.without_secret(words).chars().take(SHOWN).collect()
+        self.without_secret(words).chars().take(MAX_QUOTED_CHARS).collect()
     }
 
     /// Whether a URL is on the repository's own server.
-    fn is_own(&self, url: &Url) -> bool {
+    fn is_repository_origin(&self, url: &Url) -> bool {
         url.origin() == self.url.url().origin()
     }
 
@@ -253,14 +259,14 @@ impl Server {
     async fn client(&self, url: &Url) -> Result<Client, String> {
         let host = url.host_str().unwrap_or_default();
         if !matches!(url.scheme(), "https" | "http") || host.is_empty() {
-            return Err(format!("{} is not an http or https URL", shown(url)));
+            return Err(format!("{} is not an http or https URL", redacted_url(url)));
         }
         let origin = url.origin().ascii_serialization();
         let mut clients = self.clients.lock().await;
         if let Some(client) = clients.get(&origin) {
             return Ok(client.clone());
         }
-        let trust = if self.is_own(url) { Trust::Registered } else { Trust::Others };
+        let trust = if self.is_repository_origin(url) { Trust::Registered } else { Trust::Others };
         let port = url.port_or_known_default().unwrap_or(443);
         let found = resolve(host, port, trust)
             .await
@@ -268,8 +274,8 @@ impl Server {
         // An error means that a provider is installed already.
         drop(rustls::crypto::ring::default_provider().install_default());
         let client = Client::builder()
-            .connect_timeout(CONNECTED_WITHIN)
-            .read_timeout(SILENCE)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(STALL_TIMEOUT)
             .redirect(Policy::none())
             .no_proxy()
             .resolve_to_addrs(host, &found)
@@ -280,7 +286,7 @@ impl Server {
     }
 }
 
-async fn whole(answer: Response) -> Result<Vec<u8>, String> {
+async fn read_body(answer: Response) -> Result<Vec<u8>, String> {
     let (mut bytes, mut chunks) = (Vec::new(), answer.bytes_stream());
     while let Some(chunk) = chunks.next().await {
         bytes.extend_from_slice(&chunk.map_err(|error| error.without_url().to_string())?);
@@ -292,7 +298,7 @@ async fn whole(answer: Response) -> Result<Vec<u8>, String> {
 }
 
 /// The URL without its query, fragment and credentials, any of which may grant access.
-fn shown(url: &Url) -> String {
+fn redacted_url(url: &Url) -> String {
     let mut url = url.clone();
     url.set_query(None);
     url.set_fragment(None);
@@ -306,5 +312,5 @@ fn failed(url: &Url, error: &reqwest::Error) -> String {
         cause = source;
     }
     let timed_out = if error.is_timeout() { "timed out: " } else { "" };
-    format!("{}: {timed_out}{cause}", shown(url))
+    format!("{}: {timed_out}{cause}", redacted_url(url))
 }

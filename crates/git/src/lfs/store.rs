@@ -13,14 +13,14 @@ use super::pointer::Object;
 use crate::remove_old_files;
 
 /// A partial download older than this was left by a killed process.
-const LEFT_OVER: Duration = Duration::from_secs(24 * 3600);
+const MAX_PARTIAL_AGE: Duration = Duration::from_secs(24 * 3600);
 /// Size of one read, in bytes.
 const CHUNK: usize = 256 * 1024;
 
 #[derive(Debug, Clone)]
-pub(super) struct Store(PathBuf);
+pub(super) struct ObjectCache(PathBuf);
 
-impl Store {
+impl ObjectCache {
     pub(super) fn new(directory: PathBuf) -> Self {
         Self(directory)
     }
@@ -32,21 +32,21 @@ impl Store {
         let mut missing = Vec::new();
         for object in wanted {
             match self.open(object)? {
-                Some(kept) => kept.set_modified(SystemTime::now())?,
+                Some(cached) => cached.set_modified(SystemTime::now())?,
                 None => missing.push(object.clone()),
             }
         }
         Ok(missing)
     }
 
-    /// A temporary file for a download. Deleted unless it is passed to [`Store::keep`].
+    /// A temporary file for a download. Deleted unless it is passed to [`ObjectCache::keep`].
     pub(super) fn file(&self) -> io::Result<NamedTempFile> {
         NamedTempFile::new_in(&self.0)
     }
 
     /// Adds a file that has been downloaded, checked and synced to disk.
     pub(super) fn keep(&self, object: &Object, file: NamedTempFile) -> io::Result<()> {
-        let at = self.place_of(object);
+        let at = self.object_path(object);
         fs::create_dir_all(at.parent().unwrap_or(&self.0))?;
         file.persist(at).map(drop).map_err(|error| error.error)
     }
@@ -54,14 +54,14 @@ impl Store {
     /// Copies a cached object into an existing file. If the cached copy is damaged, deletes it and returns
     /// false.
     pub(super) fn write(&self, object: &Object, to: &Path, stop: &CancellationToken) -> io::Result<bool> {
-        let Some(mut kept) = self.open(object)? else { return Ok(false) };
+        let Some(mut cached) = self.open(object)? else { return Ok(false) };
         let mut to = fs::OpenOptions::new().write(true).truncate(true).open(to)?;
         let (mut digest, mut size, mut chunk) = (Sha256::new(), 0, vec![0; CHUNK]);
         while size <= object.size {
             if stop.is_cancelled() {
                 return Err(io::Error::other("the checkout was cancelled"));
             }
-            let read = kept.read(&mut chunk)?;
+            let read = cached.read(&mut chunk)?;
             if read == 0 {
                 break;
             }
@@ -69,44 +69,44 @@ impl Store {
             digest.update(&chunk[..read]);
             to.write_all(&chunk[..read])?;
         }
-        let is_it = size == object.size && hex::encode(digest.finalize()) == object.oid;
-        if !is_it {
-            match fs::remove_file(self.place_of(object)) {
+        let is_intact = size == object.size && hex::encode(digest.finalize()) == object.oid;
+        if !is_intact {
+            match fs::remove_file(self.object_path(object)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => tracing::warn!(oid = object.oid, "deleted a damaged large file from the cache"),
             }
         }
-        Ok(is_it)
+        Ok(is_intact)
     }
 
     /// Removes files that have not been used for this long, and partial downloads of killed processes.
-    pub(super) fn remove_old(&self, older: Duration) -> io::Result<()> {
+    pub(super) fn remove_old(&self, max_age: Duration) -> io::Result<()> {
         for first in directories(&self.0)? {
             for second in directories(&first)? {
-                remove_old_files(&second, older)?;
+                remove_old_files(&second, max_age)?;
             }
         }
-        remove_old_files(&self.0, LEFT_OVER)
+        remove_old_files(&self.0, MAX_PARTIAL_AGE)
     }
 
     /// Opens a cached object if it has the size in its pointer.
     fn open(&self, object: &Object) -> io::Result<Option<File>> {
-        match File::open(self.place_of(object)) {
+        match File::open(self.object_path(object)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            kept => {
-                let kept = kept?;
-                Ok((kept.metadata()?.len() == object.size).then_some(kept))
+            cached => {
+                let cached = cached?;
+                Ok((cached.metadata()?.len() == object.size).then_some(cached))
             }
         }
     }
 
-    fn place_of(&self, object: &Object) -> PathBuf {
+    fn object_path(&self, object: &Object) -> PathBuf {
         self.0.join(&object.oid[..2]).join(&object.oid[2..4]).join(&object.oid)
     }
 }
 
-fn directories(of: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = match fs::read_dir(of) {
+fn directories(new: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(new) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };

@@ -33,7 +33,7 @@ const ZIP: &str = "application/zip";
 static PACKING: Semaphore = Semaphore::const_new(4);
 
 #[derive(Deserialize)]
-struct Create {
+struct CreateRequest {
     name: String,
     #[serde(alias = "expiresAt")]
     expires_at: Option<String>,
@@ -42,14 +42,14 @@ struct Create {
 }
 
 #[derive(Deserialize)]
-struct Finalize {
+struct FinalizeRequest {
     name: String,
     size: Option<Int64>,
     hash: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct List {
+struct ListRequest {
     #[serde(alias = "nameFilter")]
     name_filter: Option<String>,
     #[serde(alias = "idFilter")]
@@ -57,7 +57,7 @@ struct List {
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct NameRequest {
     name: String,
 }
 
@@ -84,14 +84,14 @@ fn find(job: &Job, name: &str) -> Result<ArtifactEntry, Error> {
     found.ok_or_else(|| Error::NotFound(format!("the artifact {name:?} in this run")))
 }
 
-fn upload_of(uploads: &Uploads, wanted: &str) -> Option<Arc<Upload>> {
+fn find_upload(uploads: &Uploads, wanted: &str) -> Option<Arc<Upload>> {
     uploads.find(|purpose| matches!(purpose, Purpose::Artifact { name, .. } if name == wanted))
 }
 
 async fn create(
     job: &Job,
     uploads: &Uploads,
-    Create { name, expires_at, mime_type }: Create,
+    CreateRequest { name, expires_at, mime_type }: CreateRequest,
 ) -> Result<Value, Error> {
     check_name(&name)?;
     if find(job, &name).is_ok() {
@@ -100,7 +100,7 @@ async fn create(
     let retention_days = expires_at.as_deref().map(days_until).transpose()?;
     content::quota_watcher(job)(1)?;
     job.check_room(0).await?;
-    if let Some(abandoned) = upload_of(uploads, &name) {
+    if let Some(abandoned) = find_upload(uploads, &name) {
         uploads.remove(&abandoned).await;
     }
     let is_zip = mime_type.is_none_or(|kind| kind == ZIP);
@@ -120,16 +120,16 @@ fn days_until(time: &str) -> Result<u32, Error> {
 async fn finalize(
     job: &Arc<Job>,
     uploads: &Uploads,
-    Finalize { name, size, hash }: Finalize,
+    FinalizeRequest { name, size, hash }: FinalizeRequest,
 ) -> Result<Value, Error> {
-    if let Some(upload) = upload_of(uploads, &name)
+    if let Some(upload) = find_upload(uploads, &name)
         && let Purpose::Artifact { retention_days, is_zip, .. } = upload.purpose
     {
-        let (of_job, of_upload, file_name) =
+        let (task_job, task_upload, file_name) =
             (Arc::clone(job), Arc::clone(&upload), (!is_zip).then(|| name.clone()));
         let pack = move || {
-            let file = blocks::verified(&of_upload, size.map(|size| size.0), hash.as_deref())?;
-            content::pack(&of_job, file, file_name.as_deref())
+            let file = blocks::open_verified(&task_upload, size.map(|size| size.0), hash.as_deref())?;
+            content::pack(&task_job, file, file_name.as_deref())
         };
         let store = async {
             let permit = PACKING.acquire().await;
@@ -158,8 +158,8 @@ async fn finalize(
     Ok(json!({ "ok": true, "artifact_id": id.to_string() }))
 }
 
-/// Gives no digests. The client would compare them with the download, which is not the zip that was uploaded.
-fn list(job: &Job, List { name_filter, id_filter }: &List) -> Value {
+/// Omits the digests. The client would compare them with the download, which is not the zip that was uploaded.
+fn list(job: &Job, ListRequest { name_filter, id_filter }: &ListRequest) -> Value {
     let (state, mut artifacts) = (job.state(), Vec::new());
     for (name, (attempt, entry)) in state.artifacts_of_run(job.attempt.job.run) {
         if name_filter.as_ref().is_none_or(|wanted| wanted == name)
@@ -178,11 +178,11 @@ fn list(job: &Job, List { name_filter, id_filter }: &List) -> Value {
     json!({ "artifacts": artifacts })
 }
 
-fn sign(job: &Job, Named { name }: &Named) -> Result<Value, Error> {
+fn sign(job: &Job, NameRequest { name }: &NameRequest) -> Result<Value, Error> {
     Ok(json!({ "signed_url": job.access.signed_url(&format!("artifacts/{}", find(job, name)?.id)) }))
 }
 
-async fn delete(job: &Job, Named { name }: Named) -> Result<Value, Error> {
+async fn delete(job: &Job, NameRequest { name }: NameRequest) -> Result<Value, Error> {
     let (id, node) = (find(job, &name)?.id, job.storage.parts().node);
     let delete = DeleteArtifact { attempt: job.attempt, fence: job.fence, node, name: name.into() };
     match job.storage.change(delete.into()).await {

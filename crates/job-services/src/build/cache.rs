@@ -22,24 +22,24 @@ use crate::{Job, files, lock};
 /// No more segments are loaded once a job knows this many objects.
 const MAX_LOADED: usize = 200_000;
 /// Keeps the catalog below 30 MiB.
-const OBJECTS: Limit = Limit { most: 450_000, of: "build cache objects per job" };
+const OBJECTS: Limit = Limit { max: 450_000, description: "build cache objects per job" };
 /// Segments whose records are read at the same time.
-const AT_ONCE: usize = 8;
-/// A job goes on without the segments that are not loaded by then. ccache waits 10 seconds.
-const LOAD_WITHIN: Duration = Duration::from_secs(8);
+const MAX_CONCURRENT_LOADS: usize = 8;
+/// Segments that take longer to load are skipped. ccache waits 10 seconds.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(8);
 /// A segment is full at this fraction of the quota, so the quota is reached before `MAX_SEGMENTS`.
 const SEGMENTS_IN_QUOTA: u64 = 128;
 const MAX_SEGMENT_BYTES: u64 = 1 << 30;
 /// Full segments that may wait to be stored.
 const MAX_WAITING: usize = 32;
 /// A job that has used this many small segments merges them. Together they fit into a full one.
-const MERGE: usize = 16;
+const SEGMENTS_PER_MERGE: usize = 16;
 /// A segment is read into memory to be merged.
 const MAX_SMALL_BYTES: u64 = 8 << 20;
 
 pub(crate) struct BuildCache {
     job: Arc<Job>,
-    /// What [`Self::others_segments`] was at the job's first request.
+    /// What [`Self::segments_of_other_jobs`] was at the job's first request.
     loaded: OnceCell<Vec<Blob>>,
     catalog: Mutex<Catalog>,
     /// Takes new objects. Locked during writes, so only by threads that may block.
@@ -75,7 +75,7 @@ impl BuildCache {
     }
 
     /// The segments that other jobs have stored in this job's scope.
-    fn others_segments(&self) -> Vec<Blob> {
+    fn segments_of_other_jobs(&self) -> Vec<Blob> {
         let (state, scope, own) = (self.job.state(), self.job.caches.own_scope(), self.key_prefix());
         let counts = |entry: &&CacheEntry| {
             entry.version == CacheEntry::SEGMENT && entry.scope == scope && !entry.key.starts_with(&own)
@@ -89,7 +89,7 @@ impl BuildCache {
     }
 
     async fn load(&self) -> Vec<Blob> {
-        let (others, deadline) = (self.others_segments(), Instant::now() + LOAD_WITHIN);
+        let (others, deadline) = (self.segments_of_other_jobs(), Instant::now() + LOAD_TIMEOUT);
         let segments = self.job.caches(|entry| entry.version == CacheEntry::SEGMENT);
         let read = |entry: CacheEntry| async move {
             let records =
@@ -97,7 +97,7 @@ impl BuildCache {
             (entry, records.unwrap_or_else(|elapsed| Err(elapsed.into())))
         };
         let (mut segments, mut catalog) =
-            (stream::iter(segments).map(read).buffered(AT_ONCE), Catalog::default());
+            (stream::iter(segments).map(read).buffered(MAX_CONCURRENT_LOADS), Catalog::default());
         while catalog.count() < MAX_LOADED
             && let Some((entry, records)) = segments.next().await
         {
@@ -139,14 +139,16 @@ impl BuildCache {
         if lock(&self.waiting).len() >= MAX_WAITING {
             return Err(Error::Busy);
         }
-        let most = job.limits.cache_bytes.min(job.limits.caches_quota / 2);
-        let limit =
-            Limit { most, of: "bytes in one object (caches.cache_mib, or half of caches.repository_mib)" };
+        let max = job.limits.cache_bytes.min(job.limits.caches_quota / 2);
+        let limit = Limit {
+            max,
+            description: "bytes in one object (caches.cache_mib, or half of caches.repository_mib)",
+        };
         let ((file, size), cache) = (request.file(job, limit).await?, Arc::clone(self));
         let permit = Arc::clone(&self.writer).acquire_owned().await;
         let added = blocking(move || {
             let _permit = permit;
-            let checksum = segment::shorten(files::digest_of(file.as_file())?);
+            let checksum = segment::shorten(files::file_digest(file.as_file())?);
             // Clients upload objects that the cache has, such as sccache's probe at each start.
             if lock(&cache.catalog).find(key, |known| known.checksum == checksum).is_some() {
                 return Ok(());
@@ -187,7 +189,7 @@ impl BuildCache {
     }
 
     /// Stores segments as they become full. May be dropped at any time.
-    pub(crate) async fn keep_storing(self: Arc<Self>) {
+    pub(crate) async fn store_full_segments(self: Arc<Self>) {
         loop {
             self.closed.notified().await;
             while self.store_next().await.is_some() {}
@@ -198,7 +200,7 @@ impl BuildCache {
     async fn store_next(&self) -> Option<bool> {
         // It stays in the queue meanwhile, in case this future is dropped.
         let (segment, draft) = lock(&self.waiting).front().cloned()?;
-        let stored = self.store(draft).await.inspect_err(|error| self.note(error)).ok();
+        let stored = self.store(draft).await.inspect_err(|error| self.record_failure(error)).ok();
         lock(&self.catalog).set_content(segment, stored.map(Content::Stored));
         lock(&self.waiting).pop_front();
         Some(stored.is_some())
@@ -213,7 +215,7 @@ impl BuildCache {
         Ok(blob)
     }
 
-    fn note(&self, error: &Error) {
+    fn record_failure(&self, error: &Error) {
         self.failure.get_or_init(|| format!("cannot save all objects of the build cache: {error}"));
     }
 
@@ -221,7 +223,7 @@ impl BuildCache {
     pub(crate) async fn finish(self: &Arc<Self>) -> Option<String> {
         let before = self.loaded.get()?;
         let mut used = lock(&self.catalog).used();
-        for (segment, blob) in self.to_merge(&used, before) {
+        for (segment, blob) in self.merge_candidates(&used, before) {
             match self.merge(segment, blob).await {
                 Ok(()) => used.retain(|(other, _)| *other != segment),
                 Err(error) => tracing::debug!(%error, "cannot merge a segment of the build cache"),
@@ -231,7 +233,7 @@ impl BuildCache {
         future::join_all(used.iter().map(|(_, entry)| self.job.mark_used(entry))).await;
         let cache = Arc::clone(self);
         if let Err(join) = tokio::task::spawn_blocking(move || cache.close(&mut lock(&cache.open))).await {
-            self.note(&io::Error::other(join).into());
+            self.record_failure(&io::Error::other(join).into());
         }
         // After one failure the job's end does not wait for more.
         while self.store_next().await == Some(true) {}
@@ -240,19 +242,22 @@ impl BuildCache {
 
     /// Incremental builds leave one small segment each. Without merging, those in use would soon be more than a
     /// repository may have. A merged segment gets no more hits, and is evicted in time.
-    fn to_merge(&self, used: &[(SegmentId, CacheEntry)], before: &[Blob]) -> Vec<(SegmentId, Blob)> {
+    fn merge_candidates(&self, used: &[(SegmentId, CacheEntry)], before: &[Blob]) -> Vec<(SegmentId, Blob)> {
         // The merged segment is the newest. It must not hide newer objects, nor bring back removed ones.
-        let now = self.others_segments();
+        let now = self.segments_of_other_jobs();
         if now.iter().any(|blob| !before.contains(blob)) {
             return Vec::new();
         }
-        let (scope, most) =
-            (self.job.caches.own_scope(), (self.segment_bytes() / MERGE as u64).min(MAX_SMALL_BYTES));
+        let (scope, max) = (
+            self.job.caches.own_scope(),
+            (self.segment_bytes() / SEGMENTS_PER_MERGE as u64).min(MAX_SMALL_BYTES),
+        );
         let small = used
             .iter()
-            .filter(|(_, entry)| entry.scope == scope && entry.size <= most && now.contains(&entry.blob()));
-        let small: Vec<_> = small.take(MERGE).map(|(segment, entry)| (*segment, entry.blob())).collect();
-        if small.len() == MERGE && self.job.caches.mode().saves() { small } else { Vec::new() }
+            .filter(|(_, entry)| entry.scope == scope && entry.size <= max && now.contains(&entry.blob()));
+        let small: Vec<_> =
+            small.take(SEGMENTS_PER_MERGE).map(|(segment, entry)| (*segment, entry.blob())).collect();
+        if small.len() == SEGMENTS_PER_MERGE && self.job.caches.mode().saves() { small } else { Vec::new() }
     }
 
     /// Also takes objects without a hit: Bazel expects the outputs that it has not downloaded to stay.
@@ -261,7 +266,7 @@ impl BuildCache {
             (Bytes::from(self.job.storage.read_to_vec(blob, 0..blob.size).await?), Arc::clone(self));
         blocking(move || {
             cache.job.blobs().check_room(blob.size)?;
-            let objects = lock(&cache.catalog).objects_of(segment);
+            let objects = lock(&cache.catalog).segment_objects(segment);
             objects.into_iter().try_for_each(|(key, object)| {
                 let content = bytes.slice(object.offset as usize..(object.offset + object.size) as usize);
                 cache.append(key, object.checksum, [Ok(content)])

@@ -76,7 +76,7 @@ impl Catalog {
     }
 
     /// The objects of a segment that no other has replaced.
-    pub(super) fn objects_of(&self, segment: SegmentId) -> Vec<(Hash, Object)> {
+    pub(super) fn segment_objects(&self, segment: SegmentId) -> Vec<(Hash, Object)> {
         self.objects
             .iter()
             .filter(|(_, (of, _))| *of == segment)

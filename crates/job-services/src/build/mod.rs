@@ -23,7 +23,7 @@ pub(crate) async fn serve(
     name: &str,
     request: &mut Request,
 ) -> Result<Response, Error> {
-    let (key, miss) = (segment::key_of(name), || response::empty(StatusCode::NOT_FOUND));
+    let (key, miss) = (segment::object_key(name), || response::empty(StatusCode::NOT_FOUND));
     Ok(match method {
         "GET" | "HEAD" => {
             let Some(hit) = cache.find(key).await else { return Ok(miss()) };

@@ -12,10 +12,10 @@ use crate::request::Request;
 use crate::response::{self, Response};
 
 pub(crate) const CONTENT_TYPE: &str = "application/protobuf";
-const MESSAGE: Limit = Limit { most: 64 * 1024, of: "bytes in a message" };
+const MESSAGE: Limit = Limit { max: 64 * 1024, description: "bytes in a message" };
 
 #[derive(Message)]
-struct Create {
+struct CreateRequest {
     #[prost(string, tag = "2")]
     key: String,
     #[prost(string, tag = "3")]
@@ -24,7 +24,7 @@ struct Create {
 
 /// The request of a download, and of the end of an upload.
 #[derive(Message)]
-struct Find {
+struct FindRequest {
     #[prost(string, tag = "2")]
     key: String,
     #[prost(string, tag = "4")]
@@ -47,17 +47,17 @@ pub(crate) async fn call(
 ) -> Result<Response, Error> {
     let body = request.bytes(MESSAGE).await?;
     // Azure's client refuses a URL without a query.
-    let url_of = |name: &str| format!("{}/{name}?sig=none", job.access.build_cache_url());
+    let download_url = |name: &str| format!("{}/{name}?sig=none", job.access.build_cache_url());
     let find = async || {
-        let Find { key, version } = decode(&body)?;
-        let name = name_of(&key, &version);
-        Ok::<_, Error>(cache.find(segment::key_of(&name)).await.map(|_| url_of(&name)))
+        let FindRequest { key, version } = decode(&body)?;
+        let name = object_name(&key, &version);
+        Ok::<_, Error>(cache.find(segment::object_key(&name)).await.map(|_| download_url(&name)))
     };
     let answer = match call {
         "CreateCacheEntry" => {
-            let Create { key, version } = decode(&body)?;
+            let CreateRequest { key, version } = decode(&body)?;
             job.check_may_save()?;
-            Answer { ok: true, url: url_of(&name_of(&key, &version)) }
+            Answer { ok: true, url: download_url(&object_name(&key, &version)) }
         }
         "FinalizeCacheEntryUpload" => {
             find().await?.ok_or_else(|| Error::NotFound("an upload of the cache".to_owned()))?;
@@ -73,7 +73,7 @@ fn decode<T: Message + Default>(body: &[u8]) -> Result<T, Error> {
     T::decode(body).map_err(|error| Error::Invalid(error.to_string()))
 }
 
-fn name_of(key: &str, version: &str) -> String {
+fn object_name(key: &str, version: &str) -> String {
     let digest = Sha256::new_with_prefix(Sha256::digest(version)).chain_update(key).finalize();
     format!("cache-service/{}", hex::encode(digest))
 }

@@ -29,13 +29,13 @@ pub(super) fn shorten(digest: domain::Digest) -> Hash {
     std::array::from_fn(|at| digest[at])
 }
 
-pub(super) fn key_of(name: &str) -> Hash {
+pub(super) fn object_key(name: &str) -> Hash {
     shorten(Sha256::digest(name).into())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Object {
-    /// Of the content. Shows that an upload brings nothing new.
+    /// The content's checksum, to detect duplicate uploads.
     pub(super) checksum: Hash,
     pub(super) offset: u64,
     pub(super) size: u64,

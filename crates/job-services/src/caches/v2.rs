@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use storage::blobs::blocking;
 use storage::caches::key;
 
-use super::{best, exists, url_of, version_of};
+use super::{download_url, exists, find_best_match, hash_version};
 use crate::error::Error;
 use crate::request::{Int64, Request};
 use crate::response::{self, Response};
@@ -44,18 +44,19 @@ pub(crate) async fn call(
 }
 
 async fn find(job: &Job, Entry { key, version, restore_keys, .. }: Entry) -> Result<Value, Error> {
-    let found = best(job, &key, &restore_keys.unwrap_or_default().join("\n"), &version).await?;
-    let (url, matched) = found.as_ref().map(|entry| (url_of(job, entry), &*entry.key)).unwrap_or_default();
+    let found = find_best_match(job, &key, &restore_keys.unwrap_or_default().join("\n"), &version).await?;
+    let (url, matched) =
+        found.as_ref().map(|entry| (download_url(job, entry), &*entry.key)).unwrap_or_default();
     Ok(json!({ "ok": found.is_some(), "signed_download_url": url, "matched_key": matched }))
 }
 
-fn upload_of(uploads: &Uploads, name: &str, hash: [u8; 32]) -> Option<Arc<Upload>> {
+fn find_upload(uploads: &Uploads, name: &str, hash: [u8; 32]) -> Option<Arc<Upload>> {
     uploads
         .find(|purpose| matches!(purpose, Purpose::Cache { key, version } if key == name && *version == hash))
 }
 
 async fn create(job: &Job, uploads: &Uploads, Entry { key, version, .. }: Entry) -> Result<Value, Error> {
-    let version = version_of(&version);
+    let version = hash_version(&version);
     key::check(&key)?;
     if exists(job, &key, version) {
         return Err(Error::Exists(format!("the cache {key:?}")));
@@ -66,7 +67,7 @@ async fn create(job: &Job, uploads: &Uploads, Entry { key, version, .. }: Entry)
     }
     job.check_room(0).await?;
     // A repeated call gets the same answer.
-    let id = match upload_of(uploads, &key, version) {
+    let id = match find_upload(uploads, &key, version) {
         Some(upload) => upload.id,
         None => uploads.begin(Purpose::Cache { key, version }).await?,
     };
@@ -79,11 +80,11 @@ async fn finalize(
     uploads: &Uploads,
     Entry { key, version, size_bytes, .. }: Entry,
 ) -> Result<Value, Error> {
-    let version = version_of(&version);
-    if let Some(upload) = upload_of(uploads, &key, version) {
-        let (of_upload, blobs) = (Arc::clone(&upload), job.blobs());
+    let version = hash_version(&version);
+    if let Some(upload) = find_upload(uploads, &key, version) {
+        let (task_upload, blobs) = (Arc::clone(&upload), job.blobs());
         let put = move || {
-            let mut content = blocks::verified(&of_upload, size_bytes.map(|size| size.0), None)?;
+            let mut content = blocks::open_verified(&task_upload, size_bytes.map(|size| size.0), None)?;
             let mut put = blobs.begin()?;
             io::copy(&mut content, &mut put)?;
             Ok::<_, Error>(put.finish()?)

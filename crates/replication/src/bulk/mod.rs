@@ -17,12 +17,12 @@ pub use server::serve;
 /// The answer to [`Wanted::Copy`] once the copy is synced. Any other text is an error.
 pub(crate) const COPIED: &str = "copied";
 
-/// What this node offers to others.
+/// Serves this node's logs and blobs to other nodes.
 pub trait Shelf: Send + Sync + 'static {
     fn serve(&self, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>>;
 }
 
-/// The shelves of other nodes.
+/// Fetches logs and blobs from other nodes.
 pub trait Peers: Send + Sync + 'static {
     /// If the node is lost during the transfer, the stream ends with an error.
     fn fetch(&self, node: NodeId, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>>;

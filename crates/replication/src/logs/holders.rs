@@ -22,7 +22,7 @@ pub(super) struct Holders {
 }
 
 impl Holders {
-    pub(super) fn of(state: &ClusterState, id: AttemptId, reader: NodeId) -> Self {
+    pub(super) fn from_state(state: &ClusterState, id: AttemptId, reader: NodeId) -> Self {
         let Some(attempt) = state.attempts.get(&id) else { return Self::default() };
         let (sealed, open) = (state.logs.get(&id), state.open_logs.get(&id));
         let (first, second) = (attempt.node, open.copied().flatten());

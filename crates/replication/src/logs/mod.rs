@@ -16,7 +16,7 @@ use crate::ClusterStorage;
 impl ClusterStorage {
     /// Does the background work for logs until the future is dropped.
     pub async fn keep_logs(&self) -> Infallible {
-        let pulling = pull::Pulling::default();
+        let pulling = pull::ActivePulls::default();
         tokio::select! {
             never = self.pull_logs(&pulling) => never,
             never = self.seal_logs(&pulling) => never,

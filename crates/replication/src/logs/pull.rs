@@ -17,17 +17,17 @@ use super::serve::{LogRequest, Mode};
 use crate::{ClusterStorage, lock};
 
 /// The state is checked this often. Waking for each entry would slow down a busy node.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause after this node's disk has failed or was full.
-const DISK_PAUSE: Duration = Duration::from_secs(1);
+const DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A copy begins or resumes only with this much room, which is more than one write takes.
-const MIN_ROOM_BYTES: u64 = 1 << 20;
+const MIN_FREE_BYTES: u64 = 1 << 20;
 
 /// The attempts whose copies have a writer.
-pub(super) type Pulling = Mutex<BTreeSet<AttemptId>>;
+pub(super) type ActivePulls = Mutex<BTreeSet<AttemptId>>;
 
 impl ClusterStorage {
-    pub(super) async fn pull_logs(&self, pulling: &Pulling) -> Infallible {
+    pub(super) async fn pull_logs(&self, pulling: &ActivePulls) -> Infallible {
         if !self.copies_logs() {
             return std::future::pending().await;
         }
@@ -54,7 +54,7 @@ impl ClusterStorage {
                 }
             }
             drop(state);
-            sleep(LOOK_EVERY).await;
+            sleep(STATE_POLL_INTERVAL).await;
         }
     }
 
@@ -79,7 +79,7 @@ impl Pull {
             if !std::mem::replace(&mut warned, true) {
                 tracing::warn!(attempt = %self.attempt, %error, "cannot write the copy of a log; retrying");
             }
-            sleep(DISK_PAUSE).await;
+            sleep(DISK_RETRY_DELAY).await;
         }
         self.attempt
     }
@@ -92,7 +92,7 @@ impl Pull {
     async fn copy(&self) -> io::Result<()> {
         let (parts, attempt) = (self.storage.parts.clone(), self.attempt);
         let (mut writer, mut cursor) = blocking(move || {
-            parts.blobs.check_room(MIN_ROOM_BYTES)?;
+            parts.blobs.check_room(MIN_FREE_BYTES)?;
             parts.log_copies.copy_writer(attempt)
         })
         .await?;
@@ -112,7 +112,7 @@ impl Pull {
                 }
             }
             // If the stream ended because the log is sealed, this node knows that after the pause.
-            sleep(LOOK_EVERY).await;
+            sleep(STATE_POLL_INTERVAL).await;
             if !is_synced && !self.storage.is_safely_sealed(&self.storage.parts.replica.state(), attempt) {
                 writer = blocking(move || writer.sync().map(|()| writer)).await?;
                 is_synced = true;
@@ -125,7 +125,7 @@ impl Pull {
     async fn wait_for<T>(&self, answer: impl Future<Output = io::Result<T>>) -> Option<T> {
         let mut answer = std::pin::pin!(answer);
         loop {
-            match timeout(LOOK_EVERY * 2, &mut answer).await {
+            match timeout(STATE_POLL_INTERVAL * 2, &mut answer).await {
                 Ok(Ok(answer)) => return Some(answer),
                 Ok(Err(error)) => tracing::debug!(attempt = %self.attempt, %error, "cannot pull a log"),
                 Err(_) if self.is_wanted() => continue,

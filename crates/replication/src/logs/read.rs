@@ -15,18 +15,18 @@ use storage::logs::{Cursor, FrameRef, Outline, Outliner, SealedReader, Selection
 use tokio::time::{Instant, sleep, timeout};
 
 use super::holders::{Holder, Holders};
-use super::serve::{LogRequest, Mode, encoded_offset, one_piece};
+use super::serve::{LogRequest, Mode, encoded_offset, single_chunk};
 use crate::ClusterStorage;
 use crate::read::yielding;
 
-/// A node that owes an answer for this long is asked again after the others.
-const HURRY: Duration = Duration::from_secs(1);
+/// A node that does not answer within this time is retried after the others.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two rounds of a follower, unless the holders change.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// During that pause, the state is checked this often.
 const STATE_POLL: Duration = Duration::from_millis(10);
 /// A follower fails after this long without any holder, because another node may reach them.
-const PATIENCE: Duration = Duration::from_secs(15);
+const NO_HOLDER_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl ClusterStorage {
     /// [`ClusterStorage::select_log`] for everything from an offset of the output.
@@ -43,10 +43,10 @@ impl ClusterStorage {
         follow: bool,
     ) -> io::Result<ByteStream> {
         let mode = if follow { Mode::Follow } else { Mode::Present };
-        let mut reading = Reading::new(self, LogRequest { attempt, selection, mode });
-        let open = reading.open().await?;
-        let pieces = stream::try_unfold((reading, open), |(mut reading, mut open)| async move {
-            Ok(reading.next(&mut open).await?.map(|piece| (piece, (reading, open))))
+        let mut reader = LogReader::new(self, LogRequest { attempt, selection, mode });
+        let open = reader.open().await?;
+        let pieces = stream::try_unfold((reader, open), |(mut reader, mut open)| async move {
+            Ok(reader.next(&mut open).await?.map(|piece| (piece, (reader, open))))
         });
         Ok(yielding(pieces))
     }
@@ -81,14 +81,14 @@ impl ClusterStorage {
         request: LogRequest,
         decode: fn(&[u8]) -> io::Result<T>,
     ) -> io::Result<T> {
-        let mut reading = Reading::new(self, request);
-        while let Some(Open { turn, pieces, .. }) = reading.open().await? {
+        let mut reader = LogReader::new(self, request);
+        while let Some(OpenHolder { turn, pieces, .. }) = reader.open().await? {
             match pieces.map_ok(Vec::from).try_concat().await.and_then(|answer| decode(&answer)) {
                 Ok(answer) => return Ok(answer),
-                Err(error) => reading.failed(turn.holder, &error),
+                Err(error) => reader.failed(turn.holder, &error),
             }
         }
-        Err(reading.nowhere())
+        Err(reader.not_found_error())
     }
 
     async fn ask_holder(&self, holder: Holder, request: LogRequest) -> io::Result<ByteStream> {
@@ -98,23 +98,23 @@ impl ClusterStorage {
         };
         match request.mode {
             Mode::Tail(lines) => log.tail(request.selection, lines).await.map(encoded_offset),
-            Mode::Outline => log.outline().await?.encode().map(one_piece),
+            Mode::Outline => log.outline().await?.encode().map(single_chunk),
             Mode::Present | Mode::Follow => Ok(log.frames(request.selection)),
         }
     }
 }
 
 #[derive(Clone, Copy)]
-struct Turn {
+struct HolderAttempt {
     holder: Holder,
     /// How long the holder may be silent. The link has its own limit.
     limit: Duration,
 }
 
-struct Open {
-    turn: Turn,
+struct OpenHolder {
+    turn: HolderAttempt,
     pieces: ByteStream,
-    /// Whether the holder waits for new frames, so that its silence means nothing.
+    /// Whether the holder waits for new frames, so that no timeout applies.
     follows: bool,
     progressed: bool,
 }
@@ -122,14 +122,14 @@ struct Open {
 #[derive(Default)]
 struct Round {
     holders: Holders,
-    turns: VecDeque<Turn>,
+    turns: VecDeque<HolderAttempt>,
     /// What went wrong at holders that may have the log.
     failures: Vec<String>,
     /// Whether some holder was read to its end.
     was_read: bool,
 }
 
-struct Reading {
+struct LogReader {
     storage: ClusterStorage,
     attempt: AttemptId,
     mode: Mode,
@@ -141,10 +141,10 @@ struct Reading {
     heard_at: Instant,
 }
 
-impl Reading {
+impl LogReader {
     fn new(storage: &ClusterStorage, LogRequest { attempt, selection, mode }: LogRequest) -> Self {
         let (storage, cursor) = (storage.clone(), Cursor::new(selection));
-        let mut reading = Self {
+        let mut reader = Self {
             storage,
             attempt,
             mode,
@@ -153,12 +153,12 @@ impl Reading {
             connected_at: None,
             heard_at: Instant::now(),
         };
-        reading.begin_round();
-        reading
+        reader.begin_round();
+        reader
     }
 
     fn holders(&self) -> Holders {
-        Holders::of(&self.storage.parts.replica.state(), self.attempt, self.storage.parts.node)
+        Holders::from_state(&self.storage.parts.replica.state(), self.attempt, self.storage.parts.node)
     }
 
     fn is_outdated(&self) -> bool {
@@ -170,18 +170,18 @@ impl Reading {
     }
 
     fn begin_round(&mut self) {
-        let (holders, here) = (self.holders(), self.storage.parts.node);
+        let (holders, local_place) = (self.holders(), self.storage.parts.node);
         let turn = |&holder| match holder {
-            Holder::First(node) | Holder::Other(node) if node != here && holders.order.len() > 1 => {
-                Turn { holder, limit: HURRY }
+            Holder::First(node) | Holder::Other(node) if node != local_place && holders.order.len() > 1 => {
+                HolderAttempt { holder, limit: FAILOVER_TIMEOUT }
             }
-            _ => Turn { holder, limit: Duration::MAX },
+            _ => HolderAttempt { holder, limit: Duration::MAX },
         };
         self.round = Round { turns: holders.order.iter().map(turn).collect(), holders, ..Round::default() };
     }
 
     /// Connects to the next holder. None at the end of the log.
-    async fn open(&mut self) -> io::Result<Option<Open>> {
+    async fn open(&mut self) -> io::Result<Option<OpenHolder>> {
         loop {
             while let Some(turn) = self.round.turns.pop_front() {
                 // A copy is not followed: it may stop growing while the log goes on.
@@ -189,7 +189,9 @@ impl Reading {
                 let mode = if self.mode == Mode::Follow && !follows { Mode::Present } else { self.mode };
                 let request = LogRequest { attempt: self.attempt, selection: self.cursor.resume(), mode };
                 match timeout(turn.limit, self.storage.ask_holder(turn.holder, request)).await {
-                    Ok(Ok(pieces)) => return Ok(Some(Open { turn, pieces, follows, progressed: false })),
+                    Ok(Ok(pieces)) => {
+                        return Ok(Some(OpenHolder { turn, pieces, follows, progressed: false }));
+                    }
                     Ok(Err(error)) => self.failed(turn.holder, &error),
                     Err(_) => self.postpone(turn.holder),
                 }
@@ -204,10 +206,10 @@ impl Reading {
     async fn needs_another_round(&self) -> io::Result<bool> {
         let Round { failures, was_read, .. } = &self.round;
         if self.follows()
-            && (failures.is_empty() || self.connected_at.is_some_and(|at| at.elapsed() < PATIENCE))
+            && (failures.is_empty() || self.connected_at.is_some_and(|at| at.elapsed() < NO_HOLDER_TIMEOUT))
         {
             self.check_contact().await?;
-            let until = Instant::now() + PAUSE;
+            let until = Instant::now() + RETRY_DELAY;
             while !self.is_outdated() && Instant::now() < until {
                 sleep(STATE_POLL).await;
             }
@@ -217,18 +219,18 @@ impl Reading {
             return Ok(false);
         }
         // Others may know already that the log is sealed, and have removed their files.
-        let _maybe_behind = timeout(HURRY, self.storage.parts.replica.current()).await;
+        let _maybe_behind = timeout(FAILOVER_TIMEOUT, self.storage.parts.replica.current()).await;
         let had_no_log = self.mode == Mode::Follow && self.connected_at.is_some() && failures.is_empty();
         match self.is_outdated() {
             false if had_no_log && self.round.holders.log_bytes == 0 => Ok(false),
-            false => Err(self.nowhere()),
+            false => Err(self.not_found_error()),
             true => Ok(true),
         }
     }
 
     /// A node that is cut off can read its own copy forever, but never learns of the attempt's end.
     async fn check_contact(&self) -> io::Result<()> {
-        if self.heard_at.elapsed() < PATIENCE {
+        if self.heard_at.elapsed() < NO_HOLDER_TIMEOUT {
             return Ok(());
         }
         self.storage.parts.replica.current().await.map_err(|error| {
@@ -236,9 +238,9 @@ impl Reading {
         })
     }
 
-    async fn next(&mut self, open: &mut Option<Open>) -> io::Result<Option<Bytes>> {
+    async fn next(&mut self, open: &mut Option<OpenHolder>) -> io::Result<Option<Bytes>> {
         while let Some(present) = open {
-            match self.next_of(present).await {
+            match self.next_from(present).await {
                 Ok(Some(frames)) => return Ok(Some(frames)),
                 Ok(None) => {}
                 // The link also breaks if the reader pauses for long.
@@ -255,9 +257,10 @@ impl Reading {
     }
 
     /// None when this holder's turn is over.
-    async fn next_of(&mut self, open: &mut Open) -> io::Result<Option<Bytes>> {
+    async fn next_from(&mut self, open: &mut OpenHolder) -> io::Result<Option<Bytes>> {
         loop {
-            match timeout(if open.follows { PAUSE } else { open.turn.limit }, open.pieces.next()).await {
+            match timeout(if open.follows { RETRY_DELAY } else { open.turn.limit }, open.pieces.next()).await
+            {
                 Ok(Some(piece)) => {
                     let frames = self.cursor.push(&piece?)?;
                     if frames.is_empty() {
@@ -289,7 +292,7 @@ impl Reading {
     }
 
     fn postpone(&mut self, holder: Holder) {
-        self.round.turns.push_back(Turn { holder, limit: Duration::MAX });
+        self.round.turns.push_back(HolderAttempt { holder, limit: Duration::MAX });
     }
 
     fn failed(&mut self, holder: Holder, error: &io::Error) {
@@ -305,7 +308,7 @@ impl Reading {
         }
     }
 
-    fn nowhere(&self) -> io::Error {
+    fn not_found_error(&self) -> io::Error {
         let (attempt, why) = (self.attempt, self.round.failures.join("; "));
         match why.is_empty() {
             true => io::Error::new(ErrorKind::NotFound, format!("no node has a log of attempt {attempt}")),

@@ -95,7 +95,7 @@ impl ClusterStorage {
         let pieces = match self.serve_file(&self.parts.logs, request).await {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Err(_) if request.mode == Mode::Follow && self.runs_here(request.attempt)() => {
-                self.serve_later(request)
+                self.serve_when_started(request)
             }
             Err(_) => self.serve_file(&self.parts.log_copies, request).await?,
             Ok(pieces) => pieces,
@@ -109,12 +109,12 @@ impl ClusterStorage {
             Mode::Present => store.frames(attempt, selection).await,
             Mode::Follow => store.follow(attempt, selection, self.runs_here(attempt)).await,
             Mode::Tail(lines) => store.tail(attempt, selection, lines).await.map(encoded_offset),
-            Mode::Outline => store.outline(attempt).await?.encode().map(one_piece),
+            Mode::Outline => store.outline(attempt).await?.encode().map(single_chunk),
         }
     }
 
     /// Waits here for a log to begin, which saves the follower a link for each try.
-    fn serve_later(&self, request: LogRequest) -> ByteStream {
+    fn serve_when_started(&self, request: LogRequest) -> ByteStream {
         let (storage, runs_here) = (self.clone(), self.runs_here(request.attempt));
         let begun = async move {
             while runs_here() && !storage.parts.logs.is_growing(request.attempt) {
@@ -143,10 +143,10 @@ impl ClusterStorage {
 
 /// The answer to [`Mode::Tail`].
 pub(super) fn encoded_offset(offset: u64) -> ByteStream {
-    one_piece(offset.to_le_bytes().into())
+    single_chunk(offset.to_le_bytes().into())
 }
 
-pub(super) fn one_piece(answer: Vec<u8>) -> ByteStream {
+pub(super) fn single_chunk(answer: Vec<u8>) -> ByteStream {
     stream::iter([Ok(Bytes::from(answer))]).boxed()
 }
 

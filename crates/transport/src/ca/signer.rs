@@ -69,13 +69,13 @@ impl Signer {
                 source,
             })
         };
-        let bad = |path: &Path, why: String| Error::BadFile { path: path.to_owned(), why };
+        let bad_file = |path: &Path, why: String| Error::BadFile { path: path.to_owned(), why };
         let bundle = read(ca)?;
-        let pair = KeyPair::from_pem(&read(key)?).map_err(|e| bad(key, e.to_string()))?;
+        let pair = KeyPair::from_pem(&read(key)?).map_err(|e| bad_file(key, e.to_string()))?;
         let mut refused = Error::WrongKey { key: key.to_owned(), cert: ca.to_owned() };
         for der in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
-            let der = der.map_err(|e| bad(ca, e.to_string()))?;
-            let (_, parsed) = X509Certificate::from_der(&der).map_err(|e| bad(ca, e.to_string()))?;
+            let der = der.map_err(|e| bad_file(ca, e.to_string()))?;
+            let (_, parsed) = X509Certificate::from_der(&der).map_err(|e| bad_file(ca, e.to_string()))?;
             if parsed.public_key().subject_public_key.data.as_ref() != pair.der_bytes() {
                 continue;
             }

@@ -30,10 +30,10 @@ fn newcomer(node: u64, name: &str) -> Result<Newcomer> {
 }
 
 /// Sends the bytes of one frame as they are.
-async fn say(alone: &Alone, frame: &[u8]) -> Result<Heard> {
-    let mut talk = transport::join::dial(&alone.addr, alone.mine.ca_fingerprint(), PATIENCE).await?;
-    talk.send(frame).await?;
-    Ok(codec::decode(&talk.receive().await?, transport::join::MAX_FRAME)?)
+async fn say(alone: &Alone, frame: &[u8]) -> Result<JoinReply> {
+    let mut connection = transport::join::dial(&alone.addr, alone.mine.ca_fingerprint(), PATIENCE).await?;
+    connection.send(frame).await?;
+    Ok(codec::decode(&connection.receive().await?, transport::join::MAX_FRAME)?)
 }
 
 #[tokio::test]
@@ -44,21 +44,21 @@ async fn invalid_join_requests_are_refused_with_the_reason() -> Result {
     let good = newcomer(1, "one")?;
     let long = "x".repeat(MAX_ADDRESS_BYTES + 1);
     let large = "x".repeat(ca::MAX_REQUEST_BYTES + 1);
-    let knock = |name: &str, cluster_addr: &str, csr_pem: &str| {
+    let join_request = |name: &str, cluster_addr: &str, csr_pem: &str| {
         let (secret, node) = (ticket.secret().to_owned(), NodeId(1));
         let (name, cluster_addr, csr_pem) = (name.to_owned(), cluster_addr.to_owned(), csr_pem.to_owned());
-        codec::encode(&Knock { secret, node, name, cluster_addr, csr_pem })
+        codec::encode(&JoinRequest { secret, node, name, cluster_addr, csr_pem })
     };
-    for (frame, words) in [
+    for (frame, describe_refusal) in [
         (b"no frame of ours".to_vec(), "cannot decode"),
         (Vec::new(), "it is empty"),
-        (knock("Not A Name", "h:1", &good.csr_pem)?, "node.name"),
-        (knock("one", "h:1", &large)?, "the limit is 16384"),
-        (knock("one", &long, &good.csr_pem)?, "cluster.advertise"),
-        (knock("one", "", &good.csr_pem)?, "cluster.advertise"),
+        (join_request("Not A Name", "h:1", &good.csr_pem)?, "node.name"),
+        (join_request("one", "h:1", &large)?, "the limit is 16384"),
+        (join_request("one", &long, &good.csr_pem)?, "cluster.advertise"),
+        (join_request("one", "", &good.csr_pem)?, "cluster.advertise"),
     ] {
         match say(&alone, &frame).await? {
-            Heard::Refused(why) => assert!(why.contains(words), "{words} in {why}"),
+            JoinReply::Refused(why) => assert!(why.contains(describe_refusal), "{describe_refusal} in {why}"),
             other => return Err(format!("{other:?}").into()),
         }
     }

@@ -20,8 +20,8 @@ fn allow_rules_come_before_reject_rules() {
 
 #[test]
 fn a_bridge_has_a_name_that_the_kernel_takes() {
-    let (one, other) = (bridge_of("troupe-1-slot-0"), bridge_of("troupe-1-slot-1"));
-    assert!(one.len() == 15 && one != other && one.starts_with(BRIDGES), "{one} {other}");
+    let (one, other) = (bridge_name("troupe-1-slot-0"), bridge_name("troupe-1-slot-1"));
+    assert!(one.len() == 15 && one != other && one.starts_with(BRIDGE_PREFIX), "{one} {other}");
 }
 
 /// Three network namespaces: a machine with a job's bridge, a job behind it, and a cloud server beyond it.
@@ -33,8 +33,8 @@ struct Places {
 
 fn run(program: &str, args: &[&str]) -> Result {
     let done = Command::new(program).args(args).output()?;
-    let said = String::from_utf8_lossy(&done.stderr).into_owned();
-    if done.status.success() { Ok(()) } else { Err(format!("{program} {args:?}: {said}").into()) }
+    let output = String::from_utf8_lossy(&done.stderr).into_owned();
+    if done.status.success() { Ok(()) } else { Err(format!("{program} {args:?}: {output}").into()) }
 }
 
 impl Drop for Places {
@@ -105,9 +105,9 @@ impl Places {
         let args = ["netns", "exec", &self.names[place], "perl", "-MIO::Socket::INET", "-e", &listen];
         let mut listener = Command::new("ip").args(args).stdout(Stdio::piped()).spawn()?;
         let mut ready = [0; 6];
-        let said = listener.stdout.as_mut().map(|out| std::io::Read::read_exact(out, &mut ready));
+        let output = listener.stdout.as_mut().map(|out| std::io::Read::read_exact(out, &mut ready));
         self.listeners.push(listener);
-        said.transpose()?;
+        output.transpose()?;
         Ok(())
     }
 

@@ -15,7 +15,7 @@ use crate::LogStore;
 use crate::disk::{SharedDisk, blocking};
 
 /// Pause between two checks.
-const INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Space {
@@ -28,12 +28,12 @@ pub enum Space {
 }
 
 impl Space {
-    /// `least` is the configured minimum of free bytes.
+    /// `min_free` is the configured minimum of free bytes.
     #[must_use]
-    pub fn of(free: u64, least: u64) -> Self {
+    pub fn of(free: u64, min_free: u64) -> Self {
         match free {
-            _ if free >= least => Self::Enough,
-            _ if free >= least / 4 => Self::Low,
+            _ if free >= min_free => Self::Enough,
+            _ if free >= min_free / 4 => Self::Low,
             _ => Self::Full,
         }
     }
@@ -53,29 +53,29 @@ impl Space {
 pub(crate) async fn watch(
     disk: SharedDisk,
     dir: PathBuf,
-    least: u64,
+    min_free: u64,
     log: LogStore,
     sender: watch::Sender<Space>,
 ) {
     while !sender.is_closed() {
-        let (its, at) = (SharedDisk::clone(&disk), dir.clone());
-        match blocking(&*disk, move || its.free_bytes(&at)).await {
+        let (task_disk, at) = (SharedDisk::clone(&disk), dir.clone());
+        match blocking(&*disk, move || task_disk.free_bytes(&at)).await {
             Ok(free) => {
                 metrics::gauge!(crate::metrics::DISK_FREE).set(crate::metrics::number(free));
-                tell(&sender, Space::of(free, least), free, least, &dir);
+                publish(&sender, Space::of(free, min_free), free, min_free, &dir);
                 log.reserve();
             }
             Err(error) => {
                 tracing::warn!(%error, dir = %dir.display(), "failed to read the free space of the disk")
             }
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
-fn tell(sender: &watch::Sender<Space>, space: Space, free: u64, least: u64, dir: &std::path::Path) {
+fn publish(sender: &watch::Sender<Space>, space: Space, free: u64, min_free: u64, dir: &std::path::Path) {
     let changed = sender.send_if_modified(|before| std::mem::replace(before, space) != space);
-    let (dir, free_mib, least_mib) = (dir.display(), free >> 20, least >> 20);
+    let (dir, free_mib, least_mib) = (dir.display(), free >> 20, min_free >> 20);
     match space {
         _ if !changed => {}
         Space::Enough => tracing::info!(%dir, free_mib, "the disk has room again"),

@@ -1,4 +1,4 @@
-//! The background work of a node: it makes missing copies, mends bad ones, and gives up surplus ones.
+//! Background maintenance of blobs: creates missing copies, repairs bad ones, and drops surplus ones.
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
@@ -12,23 +12,23 @@ use tokio::time::sleep;
 
 use crate::ClusterStorage;
 use crate::metrics::{BAD_COPIES, BLOBS, STORED_BYTES};
-use crate::spread::AT_ONCE;
+use crate::replicate::MAX_CONCURRENT_COPIES;
 
 /// Time between two surveys while the nodes stay the same.
-const SURVEY_EVERY: Duration = Duration::from_secs(10);
+const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
 /// The state is checked for changes of nodes this often. Waking for each entry would slow down a busy node.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// No further copy begins after this long, so that the next survey sees what has changed. It finds the rest.
-const SPREAD_FOR: Duration = Duration::from_secs(60);
+const MAX_REPLICATION_TIME: Duration = Duration::from_secs(60);
 /// Copies in one command.
-const BATCH: usize = 1024;
+const BATCH_SIZE: usize = 1024;
 /// A node keeps what it uploaded for this long. That outlasts a deletion of the same object as garbage.
 const KEEP_UPLOADED: Duration = Duration::from_secs(600);
 /// Time between two collections of garbage in the bucket, and the age from which an unused object is garbage.
-const COLLECT_EVERY: Duration = Duration::from_secs(3600);
+const COLLECTION_INTERVAL: Duration = Duration::from_secs(3600);
 /// Pause between two checks of all copies on this disk.
-const SCRUB_EVERY: Duration = Duration::from_secs(24 * 3600);
-/// Average speed of that check, and the least that one blob counts for.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The average speed of a scrub. Each blob counts as at least `SCRUB_MIN_BYTES`.
 const SCRUB_BYTES_PER_SECOND: f64 = 16e6;
 const SCRUB_MIN_BYTES: u64 = 64 * 1024;
 
@@ -37,8 +37,8 @@ impl ClusterStorage {
     pub async fn keep_blobs(&self) -> Infallible {
         tokio::select! {
             never = self.survey_regularly() => never,
-            never = self.spread_fresh() => never,
-            never = self.mend_bad() => never,
+            never = self.replicate_new() => never,
+            never = self.repair_bad_copies() => never,
             never = self.scrub_regularly() => never,
             never = self.collect_regularly() => never,
         }
@@ -56,16 +56,16 @@ impl ClusterStorage {
             }
             let changed = async {
                 while nodes() == before {
-                    sleep(LOOK_EVERY).await;
+                    sleep(STATE_POLL_INTERVAL).await;
                 }
             };
-            let _unchanged = tokio::time::timeout(SURVEY_EVERY, changed).await;
+            let _unchanged = tokio::time::timeout(SURVEY_INTERVAL, changed).await;
         }
     }
 
     /// Does this node's part to give each blob the right number of copies.
     pub async fn survey(&self) -> io::Result<()> {
-        // A node that has just started would act on what was true long ago.
+        // Catch up first: a node that has just started has stale state.
         if !self.parts.replica.state().copies.is_empty() {
             self.parts.replica.current().await.map_err(io::Error::other)?;
         }
@@ -88,13 +88,15 @@ impl ClusterStorage {
             .set((health.blobs - health.under_replicated - health.unavailable) as f64);
         gauge!(BLOBS, "state" => "under_replicated").set(health.under_replicated as f64);
         gauge!(BLOBS, "state" => "unavailable").set(health.unavailable as f64);
-        for found in duties.unavailable.chunks(BATCH) {
-            self.record(AddCopies { copies: found.iter().map(|blob| (blob.digest, self.here())).collect() })
-                .await?;
+        for found in duties.unavailable.chunks(BATCH_SIZE) {
+            self.record(AddCopies {
+                copies: found.iter().map(|blob| (blob.digest, self.local_place())).collect(),
+            })
+            .await?;
         }
-        self.spread_all(duties.unavailable.into_iter().chain(duties.spread).collect()).await;
-        for surplus in duties.surplus.chunks(BATCH) {
-            self.give_up(surplus).await?;
+        self.replicate_all(duties.unavailable.into_iter().chain(duties.spread).collect()).await;
+        for surplus in duties.surplus.chunks(BATCH_SIZE) {
+            self.drop_surplus(surplus).await?;
         }
         Ok(())
     }
@@ -112,7 +114,7 @@ impl ClusterStorage {
         is_good.unwrap_or(false)
     }
 
-    async fn give_up(&self, surplus: &[Blob]) -> io::Result<()> {
+    async fn drop_surplus(&self, surplus: &[Blob]) -> io::Result<()> {
         let Some(keep) = self.replicas_to_keep(&self.parts.replica.state()) else { return Ok(()) };
         let mut digests = Vec::new();
         for blob in surplus {
@@ -128,45 +130,48 @@ impl ClusterStorage {
         self.record(DropCopies { node: self.parts.node, digests, keep: Some(keep) }).await
     }
 
-    async fn spread_fresh(&self) -> Infallible {
+    async fn replicate_new(&self) -> Infallible {
         loop {
-            self.spread_all(self.activity.fresh.take().await.into_iter().collect()).await;
+            self.replicate_all(self.activity.fresh.take().await.into_iter().collect()).await;
         }
     }
 
-    async fn spread_all(&self, blobs: Vec<Blob>) {
+    async fn replicate_all(&self, blobs: Vec<Blob>) {
         let spread = |blob: Blob| async move {
             if self.parts.replica.state().copies.contains(&blob.digest) {
                 let failures = self.spread(blob).await.failures;
                 tracing::debug!(blob = hex::encode(blob.digest), ?failures, "asked for copies of a blob");
             }
         };
-        stream::iter(blobs).take_until(sleep(SPREAD_FOR)).for_each_concurrent(AT_ONCE, spread).await;
+        stream::iter(blobs)
+            .take_until(sleep(MAX_REPLICATION_TIME))
+            .for_each_concurrent(MAX_CONCURRENT_COPIES, spread)
+            .await;
     }
 
-    async fn mend_bad(&self) -> Infallible {
+    async fn repair_bad_copies(&self) -> Infallible {
         loop {
             for (blob, place) in self.activity.bad.take().await {
-                self.mend(blob, place).await;
+                self.repair(blob, place).await;
             }
         }
     }
 
     /// Replaces the copy on this node or in the bucket with a good one.
-    async fn mend(&self, blob: Blob, place: Place) {
+    async fn repair(&self, blob: Blob, place: Place) {
         let is_listed = self.parts.replica.state().places(&blob.digest).contains(&place);
-        if !is_listed || place == self.here() && self.has(blob).await {
+        if !is_listed || place == self.local_place() && self.has(blob).await {
             return;
         }
         counter!(BAD_COPIES).increment(1);
         let (name, at) = (hex::encode(blob.digest), self.name(place));
-        let mended = match self.fetch(blob, None).await {
+        let repaired = match self.fetch(blob, None).await {
             Ok(()) if place == Place::Bucket => self.upload(blob).await,
             fetched => fetched,
         };
         // The fetch may have found the same copy bad again.
         crate::lock(&self.activity.bad.items).remove(&(blob, place));
-        let Err(error) = mended else {
+        let Err(error) = repaired else {
             return tracing::warn!(blob = name, at, "replaced a damaged or missing copy");
         };
         tracing::error!(blob = name, at, %error, "cannot replace a damaged or missing copy; `troupe cluster forget-lost` lists what has no other");
@@ -183,29 +188,29 @@ impl ClusterStorage {
     /// Finds damage in copies that nobody reads, while there still is a good one.
     async fn scrub_regularly(&self) -> Infallible {
         loop {
-            sleep(SURVEY_EVERY).await;
+            sleep(SURVEY_INTERVAL).await;
             let storage = self.clone();
             let own = blocking(move || Ok(storage.own_blobs(&storage.parts.replica.state()))).await;
             for blob in own.unwrap_or_default() {
-                self.mend(blob, self.here()).await;
+                self.repair(blob, self.local_place()).await;
                 sleep(Duration::from_secs_f64(
                     blob.size.max(SCRUB_MIN_BYTES) as f64 / SCRUB_BYTES_PER_SECOND,
                 ))
                 .await;
             }
-            sleep(SCRUB_EVERY).await;
+            sleep(SCRUB_INTERVAL).await;
         }
     }
 
     async fn collect_regularly(&self) -> Infallible {
         loop {
-            sleep(COLLECT_EVERY).await;
+            sleep(COLLECTION_INTERVAL).await;
             if !self.uses_bucket(&self.parts.replica.state())
                 || !self.parts.replica.leadership().borrow().is_me
             {
                 continue;
             }
-            match self.collect_bucket(COLLECT_EVERY).await {
+            match self.collect_bucket(COLLECTION_INTERVAL).await {
                 Ok(0) => {}
                 Ok(objects) => tracing::info!(objects, "deleted unused objects in the bucket"),
                 Err(error) => tracing::warn!(%error, "cannot delete unused objects in the bucket"),

@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// No file has no lines.
+/// A missing file counts as empty.
 pub(super) fn read(file: Option<&Path>) -> io::Result<Vec<String>> {
     match file.map(std::fs::read_to_string) {
         Some(Ok(text)) => Ok(text.lines().map(str::to_owned).collect()),

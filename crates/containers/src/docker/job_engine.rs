@@ -8,19 +8,19 @@ use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum};
 use futures::{StreamExt, TryStreamExt};
 
 use super::super::{BesideSpec, ContainerId, Error};
-use super::blame::{excerpt, request_error};
+use super::classify_error::{excerpt, request_error};
 use super::engine::Engine;
 
 /// An engine says this when it answers requests.
-const READY: &str = "API listen on";
+const READY_MESSAGE: &str = "API listen on";
 /// Lines shown of the output of an engine that does not start.
-const LINES: u32 = 3;
+const ERROR_OUTPUT_LINES: u32 = 3;
 /// Bytes kept of a command's output. A health check is a user's command, and may print without end.
 const MAX_OUTPUT: usize = 16 * 1024;
 
 /// Starts the engine with the arguments of the script. The engine must create control groups, but containers see
 /// theirs read-only. In version 2, a group can limit the groups below it only if it has no processes itself.
-const SCRIPT: &str = r#"set -eu
+const START_SCRIPT: &str = r#"set -eu
 groups=/sys/fs/cgroup
 for mount in /sys $groups $groups/*; do mount -o remount,bind,rw "$mount" 2>/dev/null || true; done
 if [ -f $groups/cgroup.controllers ]; then
@@ -33,7 +33,7 @@ exec dockerd "$@"
 
 /// The command line of the engine, which also listens on the file `socket`.
 fn argv(socket: &str, dns: &[String]) -> Vec<String> {
-    let mut argv: Vec<_> = ["/bin/sh", "-c", SCRIPT, "dockerd"].map(str::to_owned).into();
+    let mut argv: Vec<_> = ["/bin/sh", "-c", START_SCRIPT, "dockerd"].map(str::to_owned).into();
     argv.extend(["/var/run/docker.sock", socket].map(|file| format!("--host=unix://{file}")));
     argv.extend(dns.iter().map(|server| format!("--dns={server}")));
     argv
@@ -50,8 +50,8 @@ pub(super) fn open(host: &mut HostConfig, capabilities: &[String]) {
     host.cgroupns_mode = Some(HostConfigCgroupnsModeEnum::PRIVATE);
 }
 
-/// The servers for names that this machine uses. Without them, an engine within a container would give its own
-/// containers a public one, because it cannot pass on the server that Docker puts into each container.
+/// This machine's DNS servers. A nested engine cannot pass Docker's embedded resolver on to its containers, and would
+/// fall back to a public one.
 fn dns_servers(resolv_conf: &str) -> Vec<String> {
     let servers = resolv_conf.lines().filter_map(|line| line.trim().strip_prefix("nameserver"));
     let address = |text: &str| text.trim().parse::<std::net::IpAddr>().ok();
@@ -60,7 +60,7 @@ fn dns_servers(resolv_conf: &str) -> Vec<String> {
 
 impl Engine {
     /// Starts the engine and waits until it answers.
-    pub(super) async fn start_own_engine(
+    pub(super) async fn start_job_engine(
         &self,
         mut spec: BesideSpec,
         socket: &str,
@@ -72,22 +72,22 @@ impl Engine {
             texts.iter().map(|text| dns_servers(text)).find(|found| !found.is_empty()).unwrap_or_default();
         spec.entrypoint = Some(argv(socket, &dns));
         spec.extras.options.user = Some("0:0".to_owned());
-        let (id, output) = self.create_beside(spec, true).await?;
+        let (id, output) = self.create_sidecar(spec, true).await?;
         let mut last = Vec::new();
         let is_ready = output.try_any(|bytes| {
             // A line may arrive in parts.
             last.extend_from_slice(&bytes);
-            let is_ready = last.windows(READY.len()).any(|part| part == READY.as_bytes());
-            last.drain(..last.len().saturating_sub(READY.len()));
+            let is_ready = last.windows(READY_MESSAGE.len()).any(|part| part == READY_MESSAGE.as_bytes());
+            last.drain(..last.len().saturating_sub(READY_MESSAGE.len()));
             future::ready(is_ready)
         });
         if is_ready.await? {
             // Steps may run as any user, and no other job can reach the file.
-            self.within(&id, &["chmod", "0666", socket]).await?;
+            self.exec_checked(&id, &["chmod", "0666", socket]).await?;
             return Ok(id);
         }
-        let said = self.end_of_output(&id.0, LINES).await?;
-        let why = excerpt(&String::from_utf8_lossy(&said));
+        let output = self.tail_output(&id.0, ERROR_OUTPUT_LINES).await?;
+        let why = excerpt(&String::from_utf8_lossy(&output));
         Err(Error::Machine { action: "start a Docker engine for a job", why })
     }
 
@@ -98,15 +98,15 @@ impl Engine {
             return Ok(());
         }
         let owner = format!("{}:{}", user.as_raw(), group.as_raw());
-        self.within(id, &[&["chown", "-R", &owner], directories].concat()).await
+        self.exec_checked(id, &[&["chown", "-R", &owner], directories].concat()).await
     }
 
     /// Runs a command in a container, and waits until it has ended.
-    pub(super) async fn within(&self, id: &ContainerId, command: &[&str]) -> Result<(), Error> {
+    pub(super) async fn exec_checked(&self, id: &ContainerId, command: &[&str]) -> Result<(), Error> {
         match self.exec(id, command).await? {
             (Some(0), _) => Ok(()),
-            (code, said) => {
-                let why = format!("{command:?} ended with {code:?}: {said}");
+            (code, output) => {
+                let why = format!("{command:?} ended with {code:?}: {output}");
                 Err(Error::Machine { action: "run a command in the container", why })
             }
         }
@@ -125,18 +125,18 @@ impl Engine {
             attach_stderr: Some(true),
             ..Default::default()
         };
-        let made = self.docker.create_exec(&id.0, options).await.map_err(failed)?;
-        let mut said = Vec::new();
+        let created = self.docker.create_exec(&id.0, options).await.map_err(failed)?;
+        let mut captured = Vec::new();
         if let StartExecResults::Attached { mut output, .. } =
-            self.docker.start_exec(&made.id, None).await.map_err(failed)?
+            self.docker.start_exec(&created.id, None).await.map_err(failed)?
         {
             while let Some(part) = output.next().await {
                 let part = part.map_err(failed)?.into_bytes();
-                said.extend(part.iter().take(MAX_OUTPUT - said.len()));
+                captured.extend(part.iter().take(MAX_OUTPUT - captured.len()));
             }
         }
-        let code = self.docker.inspect_exec(&made.id).await.map_err(failed)?.exit_code;
-        Ok((code, String::from_utf8_lossy(&said).trim().to_owned()))
+        let code = self.docker.inspect_exec(&created.id).await.map_err(failed)?.exit_code;
+        Ok((code, String::from_utf8_lossy(&captured).trim().to_owned()))
     }
 }
 

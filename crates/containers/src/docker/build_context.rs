@@ -1,8 +1,8 @@
 //! Packs a directory for the engine's build endpoint. Equal names, modes and contents give equal bytes, so
 //! that their digest can name the image. Blocking.
 //!
-//! The archive is complete before anything is built of it: a directory that changes meanwhile cannot get the
-//! name of another content. Only the Dockerfile is added later, as the engine shall see it.
+//! The archive is written before the build starts, so later changes to the directory cannot make the image differ
+//! from its name. The rewritten Dockerfile is appended last.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,17 +19,17 @@ use tar::{Builder, EntryType, Header};
 
 /// Maximum size of an archive in bytes.
 const MAX_BYTES: u64 = 512 << 20;
-/// Maximum total size of the paths in bytes. Each counts as one block more, for what is kept with it.
+/// Maximum total size of the paths in bytes. Each path counts one extra block for its metadata.
 const MAX_PATH_BYTES: usize = 32 << 20;
 /// Maximum size of a Dockerfile in bytes.
 const MAX_DOCKERFILE: usize = 1 << 20;
 /// The time of every file, because a checkout sets its own: 1 January 2000. Zip archives, such as Python's
 /// packages, cannot store a time before 1980.
-const TIME: u64 = 946_684_800;
+const FIXED_MTIME: u64 = 946_684_800;
 /// The unit of a tar archive.
 const BLOCK: usize = 512;
 
-enum Found {
+enum EntryKind {
     Directory,
     File,
     /// Has the target.
@@ -37,8 +37,8 @@ enum Found {
 }
 
 /// An archive without its end, which [`trailer`] returns.
-pub(super) struct Parcel {
-    /// Has no name. Read it with [`reopen`].
+pub(super) struct BuildContext {
+    /// An unlinked temporary file. Read it with [`reopen`].
     pub(super) files: File,
     /// Does not depend on the Dockerfile.
     pub(super) digest: [u8; 32],
@@ -46,14 +46,14 @@ pub(super) struct Parcel {
     pub(super) dockerfile: Option<String>,
 }
 
-pub(super) fn pack(directory: &Path, dockerfile: &Path) -> Result<Parcel, Error> {
+pub(super) fn pack(directory: &Path, dockerfile: &Path) -> Result<BuildContext, Error> {
     let failed = io_error(directory);
     let root = safe_fs::open_root(directory).map_err(&failed)?;
     let to = BufWriter::new(tempfile::tempfile().map_err(&failed)?);
     let (mut tar, mut text) = (Builder::new(HashingWriter { to, digest: Sha256::new(), bytes: 0 }), None);
     for (path, kind) in list(root.as_fd())? {
         match kind {
-            Found::File if path == dockerfile => text = Some(read_dockerfile(root.as_fd(), &path)?),
+            EntryKind::File if path == dockerfile => text = Some(read_dockerfile(root.as_fd(), &path)?),
             kind => append(&mut tar, root.as_fd(), &path, kind)?,
         }
     }
@@ -62,7 +62,7 @@ pub(super) fn pack(directory: &Path, dockerfile: &Path) -> Result<Parcel, Error>
     let files = writer.to.into_inner().map_err(|error| failed(error.into_error()))?;
     // The library always writes the end-of-archive marker. Cut it off, because the Dockerfile follows.
     files.set_len(length).map_err(&failed)?;
-    Ok(Parcel { files, digest: writer.digest.finalize().into(), dockerfile: text })
+    Ok(BuildContext { files, digest: writer.digest.finalize().into(), dockerfile: text })
 }
 
 /// The rest of the archive: the Dockerfile and the end-of-archive marker.
@@ -82,15 +82,15 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> Error {
 }
 
 /// Everything below a directory, sorted. Sockets, pipes and devices are left out: git has none either.
-fn list(root: BorrowedFd<'_>) -> Result<BTreeMap<PathBuf, Found>, Error> {
+fn list(root: BorrowedFd<'_>) -> Result<BTreeMap<PathBuf, EntryKind>, Error> {
     let (mut all, mut bytes) = (BTreeMap::new(), 0);
     safe_fs::walk(root, |entry| {
-        let found = match entry.kind {
-            FileType::Directory => Found::Directory,
-            FileType::RegularFile => Found::File,
+        let entry_kind = match entry.kind {
+            FileType::Directory => EntryKind::Directory,
+            FileType::RegularFile => EntryKind::File,
             FileType::Symlink => {
                 let target = readlinkat(entry.directory, entry.name, Vec::new());
-                Found::Link(target.map_err(|e| io_error(entry.path)(e.into()))?.into_bytes())
+                EntryKind::Link(target.map_err(|e| io_error(entry.path)(e.into()))?.into_bytes())
             }
             _ => return Ok(false),
         };
@@ -101,7 +101,7 @@ fn list(root: BorrowedFd<'_>) -> Result<BTreeMap<PathBuf, Found>, Error> {
                 limit: MAX_PATH_BYTES,
             });
         }
-        all.insert(entry.path.to_owned(), found);
+        all.insert(entry.path.to_owned(), entry_kind);
         Ok(true)
     })?;
     Ok(all)
@@ -115,8 +115,8 @@ fn open(root: BorrowedFd<'_>, path: &Path) -> Result<File, Error> {
 
 fn read_dockerfile(root: BorrowedFd<'_>, path: &Path) -> Result<String, Error> {
     let mut text = Vec::new();
-    let most = MAX_DOCKERFILE as u64 + 1;
-    open(root, path)?.take(most).read_to_end(&mut text).map_err(io_error(path))?;
+    let max = MAX_DOCKERFILE as u64 + 1;
+    open(root, path)?.take(max).read_to_end(&mut text).map_err(io_error(path))?;
     if text.len() > MAX_DOCKERFILE {
         return Err(Error::TooMuch { what: "the size of the Dockerfile in bytes", limit: MAX_DOCKERFILE });
     }
@@ -127,11 +127,13 @@ fn append(
     tar: &mut Builder<HashingWriter>,
     root: BorrowedFd<'_>,
     path: &Path,
-    kind: Found,
+    kind: EntryKind,
 ) -> Result<(), Error> {
     let appended = match kind {
-        Found::Directory => tar.append_data(&mut header(EntryType::Directory, 0o755, 0), path, io::empty()),
-        Found::Link(target) => {
+        EntryKind::Directory => {
+            tar.append_data(&mut header(EntryType::Directory, 0o755, 0), path, io::empty())
+        }
+        EntryKind::Link(target) => {
             let mut header = header(EntryType::Symlink, 0o777, 0);
             // `append_link` would normalise a short target such as `a/./b`, so it gets only the long ones.
             match header.set_link_name_literal(&target) {
@@ -139,7 +141,7 @@ fn append(
                 Err(_) => tar.append_link(&mut header, path, std::ffi::OsStr::from_bytes(&target)),
             }
         }
-        Found::File => {
+        EntryKind::File => {
             let file = open(root, path)?;
             let metadata = file.metadata().map_err(io_error(path))?;
             let size = metadata.len();
@@ -162,7 +164,7 @@ fn header(kind: EntryType, mode: u32, size: u64) -> Header {
     header.set_size(size);
     header.set_uid(0);
     header.set_gid(0);
-    header.set_mtime(TIME);
+    header.set_mtime(FIXED_MTIME);
     header
 }
 
@@ -223,7 +225,7 @@ mod tests {
             Command::new("diff").arg("-r").arg("--no-dereference").args([from.path(), to.path()]).output()?;
         assert!(compared.status.success(), "{compared:?}");
         let run = fs::metadata(to.path().join("run.sh"))?;
-        assert_eq!((run.mode() & 0o777, run.mtime()), (0o755, TIME as i64));
+        assert_eq!((run.mode() & 0o777, run.mtime()), (0o755, FIXED_MTIME as i64));
         Ok(())
     }
 

@@ -1,5 +1,5 @@
 //! Keeps job containers from the node's own ports and from link-local and metadata addresses, with firewall
-//! rules on the engine's machine. The rules match all bridges whose names start with [`BRIDGES`], and so
+//! rules on the engine's machine. The rules match all bridges whose names start with [`BRIDGE_PREFIX`], and so
 //! cover all nodes of a machine.
 //!
 //! A container in the host's network namespace sets the rules with the host's own iptables. So a node need
@@ -17,34 +17,34 @@ use futures::TryStreamExt;
 use sha2::{Digest, Sha256};
 
 use super::super::reachable::Reachable;
-use super::blame::{excerpt, start_error};
+use super::classify_error::{excerpt, start_error};
 use super::engine::Engine;
 use crate::Error;
 use egress::{METADATA_V4, METADATA_V6};
 
 /// Prefix of the names of job bridges. The kernel allows 15 characters.
-const BRIDGES: &str = "trp-";
+const BRIDGE_PREFIX: &str = "trp-";
 const LINK_LOCAL_V4: &str = "169.254.0.0/16";
 const LINK_LOCAL_V6: &str = "fe80::/10";
 /// Where the container sees the host's files.
-const MACHINE: &str = "/machine";
+const HOST_ROOT: &str = "/machine";
 /// Maximum lines shown of the container's output when it fails.
-const LINES: u32 = 100;
+const ERROR_OUTPUT_LINES: u32 = 100;
 
 /// Name and tag of the image without files.
-const EMPTY: (&str, &str) = ("troupe-empty", "1");
+const EMPTY_IMAGE: (&str, &str) = ("troupe-empty", "1");
 /// A tar archive without files.
-const NO_FILES: [u8; 1024] = [0; 1024];
+const EMPTY_TAR: [u8; 1024] = [0; 1024];
 /// Set the rules again after this time: reloading the host's own firewall removes them.
-const AGAIN: Duration = Duration::from_secs(540);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(540);
 /// Retry after this time when setting the rules fails.
-const AFTER_FAILURE: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Timeout for running the container.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) fn bridge_of(network: &str) -> String {
+pub(super) fn bridge_name(network: &str) -> String {
     let digest = hex::encode(Sha256::digest(network));
-    format!("{BRIDGES}{}", &digest[..11])
+    format!("{BRIDGE_PREFIX}{}", &digest[..11])
 }
 
 /// A shell script for the host that replaces the earlier rules. IPv6 rules are set only where the host has an
@@ -54,7 +54,7 @@ fn script(allowed: &[Reachable]) -> String {
     let (v4, v6) = (rules_v4(allowed), rules_v6(allowed));
     format!(
         "set -eu\n\
-         jump() {{ \"$1\" -w 10 -C \"$2\" -i {BRIDGES}+ -j \"$3\" 2>/dev/null || \"$1\" -w 10 -I \"$2\" -i {BRIDGES}+ -j \"$3\"; }}\n\
+         jump() {{ \"$1\" -w 10 -C \"$2\" -i {BRIDGE_PREFIX}+ -j \"$3\" 2>/dev/null || \"$1\" -w 10 -I \"$2\" -i {BRIDGE_PREFIX}+ -j \"$3\"; }}\n\
          printf '%s' '{v4}' | iptables-restore -w 10 --noflush\n\
          jump iptables INPUT TROUPE-NODE\n\
          jump iptables DOCKER-USER TROUPE-CLOSED 2>/dev/null || jump iptables FORWARD TROUPE-CLOSED\n\
@@ -69,17 +69,17 @@ fn script(allowed: &[Reachable]) -> String {
 /// Podman has no chain for the rules of others, and puts its own before them. So forwarded packets are also dropped in
 /// an earlier table, which cannot reject.
 fn script_for_podman(allowed: &[Reachable]) -> String {
-    let of = |(tool, rules): (&str, String)| {
+    let commands = |(tool, rules): (&str, String)| {
         let forwarded =
             rules.lines().filter(|line| !line.contains("TROUPE-NODE")).flat_map(|line| [line, "\n"]);
         let rules = forwarded.collect::<String>().replace("*filter", "*mangle").replace("REJECT", "DROP");
-        let jump = format!("FORWARD -i {BRIDGES}+ -j TROUPE-CLOSED");
+        let jump = format!("FORWARD -i {BRIDGE_PREFIX}+ -j TROUPE-CLOSED");
         format!(
             "printf '%s' '{rules}' | {tool}-restore -w 10 --noflush\n\
              {tool} -w 10 -t mangle -C {jump} 2>/dev/null || {tool} -w 10 -t mangle -I {jump}\n"
         )
     };
-    let [v4, v6] = [("iptables", rules_v4(allowed)), ("ip6tables", rules_v6(allowed))].map(of);
+    let [v4, v6] = [("iptables", rules_v4(allowed)), ("ip6tables", rules_v6(allowed))].map(commands);
     format!("{v4}if ip6tables -w 10 -S INPUT >/dev/null 2>&1; then\n{v6}fi\n")
 }
 
@@ -131,13 +131,13 @@ fn rules(allowed: &[Reachable], closed: &[String], is_of_family: fn(&IpAddr) -> 
 
 /// The last try to set the rules.
 #[derive(Debug)]
-pub(super) struct LastTry {
+pub(super) struct FirewallAttempt {
     next: Instant,
     /// Why the rules are not set.
     refusal: Option<String>,
 }
 
-impl LastTry {
+impl FirewallAttempt {
     fn result(&self) -> Result<(), Error> {
         self.refusal.clone().map_or(Ok(()), |why| Err(Error::Machine { action: "set firewall rules", why }))
     }
@@ -151,24 +151,24 @@ impl Engine {
         if let Some(last) = last.as_ref().filter(|last| Instant::now() < last.next) {
             return last.result();
         }
-        let late = || {
+        let timed_out = || {
             Error::Unreachable(format!(
                 "timed out setting the firewall rules after {}",
-                common::duration::format(PATIENCE.as_millis() as u64)
+                common::duration::format(SETUP_TIMEOUT.as_millis() as u64)
             ))
         };
-        let set = tokio::time::timeout(PATIENCE, self.set_rules(allowed)).await;
-        let (pause, refusal) = match set.map_err(|_| late()).flatten() {
-            Ok(()) => (AGAIN, None),
+        let set = tokio::time::timeout(SETUP_TIMEOUT, self.set_rules(allowed)).await;
+        let (pause, refusal) = match set.map_err(|_| timed_out()).flatten() {
+            Ok(()) => (REFRESH_INTERVAL, None),
             // A slow engine does not remove rules that are set.
             Err(Error::Unreachable(_)) if last.as_ref().is_some_and(|last| last.refusal.is_none()) => {
-                (AFTER_FAILURE, None)
+                (RETRY_DELAY, None)
             }
             Err(error @ Error::Unreachable(_)) => return Err(error),
-            Err(Error::Refused { why, .. } | Error::Machine { why, .. }) => (AFTER_FAILURE, Some(why)),
-            Err(error) => (AFTER_FAILURE, Some(error.to_string())),
+            Err(Error::Refused { why, .. } | Error::Machine { why, .. }) => (RETRY_DELAY, Some(why)),
+            Err(error) => (RETRY_DELAY, Some(error.to_string())),
         };
-        last.insert(LastTry { next: Instant::now() + pause, refusal }).result()
+        last.insert(FirewallAttempt { next: Instant::now() + pause, refusal }).result()
     }
 
     async fn set_rules(&self, allowed: &[Reachable]) -> Result<(), Error> {
@@ -179,17 +179,17 @@ impl Engine {
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
         let mut body = self.guard_body(image, script(allowed) + &more);
         self.adapt(&mut body).await?;
-        let made = self.docker.create_container(Some(options), body).await;
-        made.map_err(|e| start_error("create the container that sets firewall rules", &e))?;
+        let created = self.docker.create_container(Some(options), body).await;
+        created.map_err(|e| start_error("create the container that sets firewall rules", &e))?;
         let done = self.run_guard(&name).await;
         self.remove(&name).await?;
         done
     }
 
     async fn empty_image(&self) -> Result<String, Error> {
-        let (repo, tag) = EMPTY;
+        let (repo, tag) = EMPTY_IMAGE;
         let name = format!("{repo}:{tag}");
-        if self.images.here(&name).await?.is_some() {
+        if self.images.local_id(&name).await?.is_some() {
             return Ok(name);
         }
         let options = query::CreateImageOptions {
@@ -198,33 +198,33 @@ impl Engine {
             tag: Some(tag.to_owned()),
             ..Default::default()
         };
-        let files = bollard::body_full(NO_FILES.to_vec().into());
-        let made: Result<Vec<_>, _> =
+        let files = bollard::body_full(EMPTY_TAR.to_vec().into());
+        let created: Result<Vec<_>, _> =
             self.docker.create_image(Some(options), Some(files), None).try_collect().await;
-        made.map_err(|e| start_error("make an empty image", &e))?;
+        created.map_err(|e| start_error("make an empty image", &e))?;
         Ok(name)
     }
 
     async fn run_guard(&self, name: &str) -> Result<(), Error> {
         let started = self.docker.start_container(name, None).await;
         started.map_err(|e| start_error("start the container that sets firewall rules", &e))?;
-        let exit = self.end(name.to_owned()).await?;
+        let exit = self.wait_for_exit(name.to_owned()).await?;
         if exit.code == 0 {
             return Ok(());
         }
-        let said = self.end_of_output(name, LINES).await?;
-        let why = format!("code {}: {}", exit.code, excerpt(&String::from_utf8_lossy(&said)));
+        let output = self.tail_output(name, ERROR_OUTPUT_LINES).await?;
+        let why = format!("code {}: {}", exit.code, excerpt(&String::from_utf8_lossy(&output)));
         Err(Error::Refused { action: "set firewall rules", why })
     }
 
     fn guard_body(&self, image: String, script: String) -> ContainerCreateBody {
         let init = self.init.display();
         let binds =
-            [format!("{init}:/troupe-init:ro"), format!("/:{MACHINE}:ro"), format!("/run:{MACHINE}/run")];
+            [format!("{init}:/troupe-init:ro"), format!("/:{HOST_ROOT}:ro"), format!("/run:{HOST_ROOT}/run")];
         ContainerCreateBody {
             image: Some(image),
             user: Some("0:0".to_owned()),
-            entrypoint: Some(["/troupe-init", "machine", MACHINE].map(str::to_owned).into()),
+            entrypoint: Some(["/troupe-init", "machine", HOST_ROOT].map(str::to_owned).into()),
             cmd: Some(vec![script]),
             host_config: Some(HostConfig {
                 binds: Some(binds.into()),

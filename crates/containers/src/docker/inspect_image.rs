@@ -6,14 +6,13 @@ use bollard::models::{ContainerCreateBody, HostConfig};
 use bollard::query_parameters as query;
 
 use super::super::Error;
-use super::answers::mended;
-use super::blame::{request_error, start_error, status, words};
+use super::classify_error::{error_text, request_error, start_error, status};
 use super::engine::Engine;
 use super::labels::{ATTEMPT, NODE};
+use super::responses::parse_leniently;
 
 impl Engine {
-    /// There is one look at a time, so that all can use one name: what a crash or a cancelled look leaves, the
-    /// next one removes.
+    /// Inspections run one at a time under one container name, so each removes what an interrupted one left behind.
     pub(super) async fn image_has(&self, image: &str, path: &str) -> Result<bool, Error> {
         let id = self.images.inspect(image).await?.id.unwrap_or_default();
         let question = (id, path.to_owned());
@@ -24,8 +23,8 @@ impl Engine {
         let name = format!("troupe-{}-look", self.node);
         self.remove(&name).await?;
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let made = self.docker.create_container(Some(options), self.never_started(&question.0)).await;
-        made.map_err(|e| start_error("create a container to look at its files", &e))?;
+        let created = self.docker.create_container(Some(options), self.never_started(&question.0)).await;
+        created.map_err(|e| start_error("create a container to look at its files", &e))?;
         let about = query::ContainerArchiveInfoOptions { path: path.to_owned() };
         let found = self.docker.get_container_archive_info(&name, Some(about)).await;
         self.remove(&name).await?;
@@ -39,7 +38,7 @@ impl Engine {
     }
 
     /// The entrypoint and the command of an image that the engine cannot describe. A container made from it has them.
-    pub(super) async fn command_of(
+    pub(super) async fn image_command(
         &self,
         id: &str,
     ) -> Result<(Option<Vec<String>>, Option<Vec<String>>), Error> {
@@ -48,10 +47,12 @@ impl Engine {
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
         let body = ContainerCreateBody { entrypoint: None, ..self.never_started(id) };
         match self.docker.create_container(Some(options), body).await {
-            Err(e) if words(&e).to_lowercase().contains("no command specified") => return Ok((None, None)),
-            made => made.map_err(|e| start_error("create a container to look at its command", &e))?,
+            Err(e) if error_text(&e).to_lowercase().contains("no command specified") => {
+                return Ok((None, None));
+            }
+            created => created.map_err(|e| start_error("create a container to look at its command", &e))?,
         };
-        let seen = mended(self.docker.inspect_container(&name, None).await);
+        let seen = parse_leniently(self.docker.inspect_container(&name, None).await);
         self.remove(&name).await?;
         let config = seen.map_err(|e| request_error("inspect the container", &e))?.config.unwrap_or_default();
         Ok((config.entrypoint, config.cmd))

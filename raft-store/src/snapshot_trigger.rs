@@ -11,19 +11,20 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::state_machine::{RaftHandle, View};
 
-/// Requests snapshots until Raft ends. They are at least `least` entries apart.
-pub(crate) async fn run(raft: RaftHandle, view: View, least: u64) {
+/// Requests snapshots until Raft ends. They are at least `min_entries` entries apart.
+pub(crate) async fn run(raft: RaftHandle, view: View, min_entries: u64) {
     let mut metrics = raft.metrics();
     // The index of the last snapshot when a new one was requested, so that each one is requested only once.
-    let mut asked = None;
+    let mut requested_after = None;
     loop {
         let (applied, snapshot) = {
             let metrics = metrics.borrow_watched();
             let index = |id: Option<openraft::alias::LogIdOf<crate::TypeConfig>>| id.map_or(0, |id| id.index);
             (index(metrics.last_applied), index(metrics.snapshot))
         };
-        if asked != Some(snapshot) && is_due(applied, snapshot, least, &view.current().state) {
-            asked = Some(snapshot);
+        if requested_after != Some(snapshot) && is_due(applied, snapshot, min_entries, &view.current().state)
+        {
+            requested_after = Some(snapshot);
             if let Err(error) = raft.trigger().snapshot().await {
                 tracing::debug!(%error, "stopped requesting snapshots: raft has ended");
                 return;
@@ -36,8 +37,8 @@ pub(crate) async fn run(raft: RaftHandle, view: View, least: u64) {
 }
 
 /// The number of jobs stands for the size of the state, because almost everything in it belongs to a job.
-fn is_due(applied: LogIndex, snapshot: LogIndex, least: u64, state: &ClusterState) -> bool {
-    applied.saturating_sub(snapshot) >= least.max(state.jobs.len() as u64)
+fn is_due(applied: LogIndex, snapshot: LogIndex, min_entries: u64, state: &ClusterState) -> bool {
+    applied.saturating_sub(snapshot) >= min_entries.max(state.jobs.len() as u64)
 }
 
 #[cfg(test)]

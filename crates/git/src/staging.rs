@@ -9,8 +9,8 @@ use super::git::Git;
 use super::{Error, check_ref};
 
 /// Limits for one run of git: commits asked about, and commits listed. So a long history takes few runs.
-const ASKED_AT_ONCE: usize = 1000;
-const TOLD_AT_ONCE: usize = 10_000;
+const MAX_COMMITS_QUERIED: usize = 1000;
+const MAX_COMMITS_LISTED: usize = 10_000;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Commit<'a> {
@@ -49,7 +49,7 @@ pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error>
     if wanted.depth > 0 {
         let boundary = shallow_boundary(&git, wanted.id, wanted.depth).await?;
         if !boundary.is_empty() {
-            tokio::fs::write(tree.join(".git/shallow"), boundary).await.map_err(unwritten)?;
+            tokio::fs::write(tree.join(".git/shallow"), boundary).await.map_err(staging_error)?;
         }
     }
     git.run(&["config", "remote.origin.url", wanted.origin]).await?;
@@ -57,7 +57,7 @@ pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error>
     let branch = wanted.git_ref.strip_prefix("refs/heads/");
     let refs = refs(wanted, branch.unwrap_or_default()).await?;
     if !refs.is_empty() {
-        tokio::fs::write(tree.join(".git/packed-refs"), refs).await.map_err(unwritten)?;
+        tokio::fs::write(tree.join(".git/packed-refs"), refs).await.map_err(staging_error)?;
     }
     if let Some(Sparse { patterns, cone }) = wanted.sparse {
         let cone = if *cone { "--cone" } else { "--no-cone" };
@@ -80,16 +80,16 @@ pub(super) async fn build(wanted: &Commit<'_>, tree: &Path) -> Result<(), Error>
 pub(super) async fn share(tree: &Path, objects: &str) -> Result<(), Error> {
     tokio::fs::write(tree.join(".git/objects/info/alternates"), format!("{objects}\n"))
         .await
-        .map_err(unwritten)
+        .map_err(staging_error)
 }
 
 /// Copies the objects that the repository needs into it, so that it no longer depends on the mirror.
 pub(super) async fn own(tree: &Path, timeout: Duration) -> Result<(), Error> {
     Git::new(tree, timeout).run(&["repack", "-a", "-d", "--quiet"]).await?;
-    tokio::fs::remove_file(tree.join(".git/objects/info/alternates")).await.map_err(unwritten)
+    tokio::fs::remove_file(tree.join(".git/objects/info/alternates")).await.map_err(staging_error)
 }
 
-fn unwritten(source: std::io::Error) -> Error {
+fn staging_error(source: std::io::Error) -> Error {
     Error::Io { action: "write into the staging directory".to_owned(), source }
 }
 
@@ -115,7 +115,7 @@ async fn refs(wanted: &Commit<'_>, branch: &str) -> Result<String, Error> {
         // The tag may have been moved since it was pushed.
         let object = if Some(name) == own && commit != wanted.id { wanted.id } else { object };
         match name.strip_prefix("refs/heads/") {
-            Some(head) if are_in_the_way(head, branch) => {}
+            Some(head) if names_conflict(head, branch) => {}
             Some(head) => refs += &format!("{object} refs/remotes/origin/{head}\n"),
             None => refs += &format!("{object} {name}\n"),
         }
@@ -124,7 +124,7 @@ async fn refs(wanted: &Commit<'_>, branch: &str) -> Result<String, Error> {
 }
 
 /// Whether two branch names conflict: git cannot have both `a` and `a/b`.
-fn are_in_the_way(one: &str, other: &str) -> bool {
+fn names_conflict(one: &str, other: &str) -> bool {
     let within = |long: &str, short: &str| long.strip_prefix(short).is_some_and(|rest| rest.starts_with('/'));
     within(one, other) || within(other, one)
 }
@@ -137,13 +137,16 @@ async fn shallow_boundary(git: &Git<'_>, commit: &str, depth: u32) -> Result<Str
     for _ in 1..depth {
         loop {
             let unknown = level.iter().filter(|commit| !parents.contains_key(*commit));
-            let unknown: Vec<_> = unknown.take(ASKED_AT_ONCE).cloned().collect();
+            let unknown: Vec<_> = unknown.take(MAX_COMMITS_QUERIED).cloned().collect();
             if unknown.is_empty() {
                 break;
             }
             // Also lists their ancestors, which are usually needed next.
-            let mut args =
-                vec!["rev-list".to_owned(), "--parents".to_owned(), format!("--max-count={TOLD_AT_ONCE}")];
+            let mut args = vec![
+                "rev-list".to_owned(),
+                "--parents".to_owned(),
+                format!("--max-count={MAX_COMMITS_LISTED}"),
+            ];
             args.extend(unknown);
             let listed = git.run(&args).await?;
             for line in String::from_utf8_lossy(&listed).lines() {

@@ -8,21 +8,21 @@ use metrics::counter;
 
 use crate::bulk::{COPIED, FetchError, Wanted};
 use crate::metrics::COPIED_BYTES;
-use crate::{ANSWER_WITHIN, ClusterStorage, lock};
+use crate::{ClusterStorage, FAILOVER_TIMEOUT, lock};
 
 /// A copy may take this long, plus its size at this speed. A node whose disk hangs still answers pings.
-const COPY_WITHIN: Duration = Duration::from_secs(60);
+const COPY_BASE_TIMEOUT: Duration = Duration::from_secs(60);
 const MIN_BYTES_PER_SECOND: u64 = 250_000;
 /// Blobs that one task copies at the same time.
-pub(crate) const AT_ONCE: usize = 4;
+pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
 
 /// The result of one try.
 #[derive(Debug, Default)]
-pub(crate) struct Spread {
+pub(crate) struct ReplicationResult {
     /// The places that have the blob now.
     pub(crate) places: Vec<Place>,
     /// Those of them that got it in this try.
-    pub(crate) made: Vec<(Digest, Place)>,
+    pub(crate) created: Vec<(Digest, Place)>,
     /// Why the others did not take it.
     pub(crate) failures: Vec<String>,
     /// Whether one of them may take it soon. A full disk takes longer than a job should wait.
@@ -31,12 +31,12 @@ pub(crate) struct Spread {
 
 impl ClusterStorage {
     /// Makes the copies of a blob, and records them if the state lists the blob already.
-    pub(crate) async fn spread(&self, blob: Blob) -> Spread {
-        let _turn = self.activity.spreading.turn(blob.digest).await;
+    pub(crate) async fn spread(&self, blob: Blob) -> ReplicationResult {
+        let _guard = self.activity.spreading.acquire(blob.digest).await;
         let spread = self.make_copies(blob).await;
-        if !spread.made.is_empty()
+        if !spread.created.is_empty()
             && self.parts.replica.state().copies.contains(&blob.digest)
-            && let Err(error) = self.change(AddCopies { copies: spread.made.clone() }.into()).await
+            && let Err(error) = self.change(AddCopies { copies: spread.created.clone() }.into()).await
         {
             tracing::debug!(%error, "cannot record new copies; the next survey finds them again");
         }
@@ -44,11 +44,11 @@ impl ClusterStorage {
     }
 
     /// While the bucket fails, nodes take the copies.
-    async fn make_copies(&self, blob: Blob) -> Spread {
+    async fn make_copies(&self, blob: Blob) -> ReplicationResult {
         let places = self.parts.replica.state().places(&blob.digest).to_vec();
-        let mut spread = Spread { places, ..Spread::default() };
+        let mut spread = ReplicationResult { places, ..ReplicationResult::default() };
         if spread.places.is_empty() {
-            spread.places.push(self.here());
+            spread.places.push(self.local_place());
         }
         if self.uses_bucket(&self.parts.replica.state())
             && !spread.places.contains(&Place::Bucket)
@@ -59,13 +59,13 @@ impl ClusterStorage {
                 self.suspect(Place::Bucket);
                 FetchError::Broken(error.to_string())
             });
-            self.note(&mut spread, blob, Place::Bucket, uploaded);
+            self.record_copy(&mut spread, blob, Place::Bucket, uploaded);
         }
         let mut asked = Vec::new();
         while let [node, others @ ..] = &self.candidates(blob, &spread.places, &asked)[..] {
             asked.push(*node);
             let copied = self.copy_to(*node, blob, !others.is_empty()).await;
-            self.note(&mut spread, blob, Place::Node(*node), copied);
+            self.record_copy(&mut spread, blob, Place::Node(*node), copied);
         }
         spread
     }
@@ -83,12 +83,18 @@ impl ClusterStorage {
         nodes
     }
 
-    fn note(&self, spread: &mut Spread, blob: Blob, place: Place, copied: Result<(), FetchError>) {
+    fn record_copy(
+        &self,
+        spread: &mut ReplicationResult,
+        blob: Blob,
+        place: Place,
+        copied: Result<(), FetchError>,
+    ) {
         match copied {
             Ok(()) => {
                 counter!(COPIED_BYTES).increment(blob.size);
                 spread.places.push(place);
-                spread.made.push((blob.digest, place));
+                spread.created.push((blob.digest, place));
             }
             Err(error) => {
                 spread.is_transient |= !matches!(error, FetchError::NoRoom);
@@ -97,7 +103,7 @@ impl ClusterStorage {
         }
     }
 
-    async fn copy_to(&self, node: NodeId, blob: Blob, is_one_of_many: bool) -> Result<(), FetchError> {
+    async fn copy_to(&self, node: NodeId, blob: Blob, has_alternatives: bool) -> Result<(), FetchError> {
         let broken = |error: std::io::Error| FetchError::Broken(error.to_string());
         if node == self.parts.node {
             return self.fetch(blob, None).await.map_err(broken);
@@ -105,18 +111,18 @@ impl ClusterStorage {
         if lock(&self.activity.refused).get(&node).is_some_and(|size| *size <= blob.size) {
             return Err(FetchError::NoRoom);
         }
-        let hurry = is_one_of_many && !self.is_suspect(Place::Node(node));
+        let can_fail_over = has_alternatives && !self.is_suspect(Place::Node(node));
         let answer = tokio::select! {
             answer = self.ask(node, Wanted::Copy { blob, from: self.parts.node }) => answer,
-            () = tokio::time::sleep(ANSWER_WITHIN), if hurry => {
+            () = tokio::time::sleep(FAILOVER_TIMEOUT), if can_fail_over => {
                 self.suspect(Place::Node(node));
-                return Err(FetchError::TimedOut(ANSWER_WITHIN));
+                return Err(FetchError::TimedOut(FAILOVER_TIMEOUT));
             }
         };
         if matches!(answer, Err(FetchError::NoRoom)) {
             lock(&self.activity.refused).insert(node, blob.size);
         }
-        let limit = COPY_WITHIN + Duration::from_secs(blob.size / MIN_BYTES_PER_SECOND);
+        let limit = COPY_BASE_TIMEOUT + Duration::from_secs(blob.size / MIN_BYTES_PER_SECOND);
         let result =
             tokio::time::timeout(limit, answer?.map_ok(Vec::from).try_concat()).await.map_err(|_| {
                 self.suspect(Place::Node(node));

@@ -1,4 +1,4 @@
-//! Commands with the token of whoever asks for them, and the check of what each asker may do.
+//! Checks each proposed command against the token of its sender.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,26 +36,26 @@ impl fmt::Debug for Bearer {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Asked {
+pub(crate) struct PendingCommand {
     pub command: Arc<Command>,
     /// None for commands that a node proposes itself.
     pub bearer: Option<Bearer>,
 }
 
-impl From<Command> for Asked {
+impl From<Command> for PendingCommand {
     fn from(command: Command) -> Self {
         Self { command: Arc::new(command), bearer: None }
     }
 }
 
-/// Commands of one asker, as they are sent.
-pub(crate) type Group = (Option<Bearer>, Vec<Arc<Command>>);
+/// Consecutive commands with the same token, as they are sent.
+pub(crate) type CommandGroup = (Option<Bearer>, Vec<Arc<Command>>);
 
 /// Merges neighbouring commands of the same asker, so that the secret is sent and looked up only once for all
 /// of them.
-pub(crate) fn group(asked: Vec<Asked>) -> Vec<Group> {
-    let mut groups: Vec<Group> = Vec::new();
-    for Asked { command, bearer } in asked {
+pub(crate) fn group(pending: Vec<PendingCommand>) -> Vec<CommandGroup> {
+    let mut groups: Vec<CommandGroup> = Vec::new();
+    for PendingCommand { command, bearer } in pending {
         match groups.last_mut() {
             Some((last, commands)) if *last == bearer => commands.push(command),
             _ => groups.push((bearer, vec![command])),
@@ -66,7 +66,7 @@ pub(crate) fn group(asked: Vec<Asked>) -> Vec<Group> {
 
 /// Where the leader received the commands from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum CommandOrigin {
     /// The leader's own process. Its own commands need no token: whoever controls the process already
     /// controls all data of the node.
     Here,
@@ -76,21 +76,21 @@ pub(crate) enum Source {
 }
 
 /// A command with the token that allows it, if it needs one; or the reason why it must not enter the log.
-pub(crate) type Judged = (Arc<Command>, Result<Option<TokenId>, Denial>);
+pub(crate) type CheckedCommand = (Arc<Command>, Result<Option<TokenId>, Denial>);
 
-impl Source {
-    /// Judges each command and keeps their order.
-    pub(crate) fn judge(self, state: &ClusterState, groups: Vec<Group>) -> Vec<Judged> {
-        let mut judged = Vec::new();
+impl CommandOrigin {
+    /// Checks each command and keeps their order.
+    pub(crate) fn authorize(self, state: &ClusterState, groups: Vec<CommandGroup>) -> Vec<CheckedCommand> {
+        let mut checked = Vec::new();
         for (bearer, commands) in groups {
             let member = match self {
                 Self::Member(node) => Some(node),
                 Self::Here | Self::Guest => None,
             };
             let asker = state.asker(member, bearer.as_ref().map(Bearer::hash));
-            let judge = |command: &Command| {
-                let of_person = matches!(command.authority(), Authority::Person(_));
-                if self == Self::Here && !(of_person && bearer.is_some()) {
+            let authorize = |command: &Command| {
+                let needs_token = matches!(command.authority(), Authority::Person(_));
+                if self == Self::Here && !(needs_token && bearer.is_some()) {
                     return Ok(None);
                 }
                 match state.authorise(&asker, command) {
@@ -101,14 +101,14 @@ impl Source {
                         Ok(None)
                     }
                     // Older nodes cannot read an entry that names its token.
-                    judged => judged.map(|token| token.filter(|_| state.names_persons())),
+                    checked => checked.map(|token| token.filter(|_| state.names_persons())),
                 }
             };
-            judged.extend(commands.into_iter().map(|command| {
-                let allowed = judge(&command);
+            checked.extend(commands.into_iter().map(|command| {
+                let allowed = authorize(&command);
                 (command, allowed)
             }));
         }
-        judged
+        checked
     }
 }

@@ -24,7 +24,7 @@ const KNOWN_HOSTS: &str = "known_hosts";
 const HELPER: &str = r#"!f() { test "$1" = get && printf 'username=%s\npassword=%s\n' "$TROUPE_GIT_USER" "$TROUPE_GIT_PASSWORD"; }; f"#;
 
 /// Access to a server, valid while this value lives.
-pub(super) struct Reach {
+pub(super) struct Remote {
     /// The URL to pass to git.
     pub(super) url: String,
     pub(super) config: Vec<(String, String)>,
@@ -35,7 +35,7 @@ pub(super) struct Reach {
     _key: Option<NamedTempFile>,
 }
 
-impl Reach {
+impl Remote {
     /// Looks up the server and prepares git's settings. `root` is the directory of all mirrors, `mirror` the
     /// one to fetch into.
     pub(super) async fn open(
@@ -46,7 +46,7 @@ impl Reach {
     ) -> Result<Self, Error> {
         let found = resolve(url.host(), url.port(), trust).await;
         let found = found.map_err(|source| Error::Refused { url: url.redacted(), source })?;
-        let mut reach = Self {
+        let mut remote = Self {
             url: url.redacted(),
             config: Vec::new(),
             env: Vec::new(),
@@ -59,12 +59,12 @@ impl Reach {
                     Trust::Registered => root.join(KNOWN_HOSTS),
                     Trust::Others => mirror.join(KNOWN_HOSTS),
                 };
-                reach.over_ssh(url, &found, root, &known)?;
+                remote.over_ssh(url, &found, root, &known)?;
             }
-            "git" => reach.url = at_address(url, &found),
-            _ => reach.over_http(url, &found),
+            "git" => remote.url = pin_address(url, &found),
+            _ => remote.over_http(url, &found),
         }
-        Ok(reach)
+        Ok(remote)
     }
 
     fn over_http(&mut self, url: &CloneUrl, found: &[SocketAddr]) {
@@ -102,7 +102,7 @@ impl Reach {
             "ConnectTimeout=10".to_owned(),
             // Connect to the address that was checked, but identify the server by its name.
             format!("HostName={address}"),
-            format!("HostKeyAlias={}", known_as(url)),
+            format!("HostKeyAlias={}", host_key_alias(url)),
             "StrictHostKeyChecking=accept-new".to_owned(),
             format!("UserKnownHostsFile={}", option_path(known)),
             "GlobalKnownHostsFile=/dev/null".to_owned(),
@@ -122,7 +122,7 @@ impl Reach {
 }
 
 /// The server's name in `known_hosts`, in ssh's own format: two ports of one machine may be two servers.
-fn known_as(url: &CloneUrl) -> String {
+fn host_key_alias(url: &CloneUrl) -> String {
     let host = url.host().trim_start_matches('[').trim_end_matches(']');
     match url.port() {
         22 => host.to_owned(),
@@ -131,8 +131,8 @@ fn known_as(url: &CloneUrl) -> String {
 }
 
 /// Removes key files that a killed process left behind.
-pub(super) fn forget_old_keys(root: &Path, older: Duration) -> io::Result<()> {
-    remove_old_files(&root.join(KEYS), older)
+pub(super) fn forget_old_keys(root: &Path, max_age: Duration) -> io::Result<()> {
+    remove_old_files(&root.join(KEYS), max_age)
 }
 
 /// Writes a key into a file that only this user can read, in a directory that only this user can enter.
@@ -151,7 +151,7 @@ fn key_file(root: &Path, key: &str) -> io::Result<NamedTempFile> {
 
 /// Puts the checked address into a git:// URL in place of the host name. The protocol has no other way to
 /// choose the address, and no credentials.
-fn at_address(url: &CloneUrl, found: &[SocketAddr]) -> String {
+fn pin_address(url: &CloneUrl, found: &[SocketAddr]) -> String {
     let mut there = url.url().clone();
     if let Some(address) = found.first()
         && let Err(error) = there.set_host(Some(&bracketed(*address)))
@@ -190,9 +190,9 @@ mod tests {
             ("ssh://git@[::1]:2222/x", Trust::Registered, "[::1]:2222", "/mirrors/known_hosts"),
             ("ssh://git@8.8.8.8/x", Trust::Others, "8.8.8.8", "/mirrors/1.submodules/a/known_hosts"),
         ] {
-            let at = (Path::new("/mirrors"), Path::new("/mirrors/1.submodules/a"));
-            let reach = Reach::open(&CloneUrl::parse(url)?, trust, at).await?;
-            let command = reach.env.iter().find(|(name, _)| name == "GIT_SSH_COMMAND");
+            let (root, mirror) = (Path::new("/mirrors"), Path::new("/mirrors/1.submodules/a"));
+            let remote = Remote::open(&CloneUrl::parse(url)?, trust, root, mirror).await?;
+            let command = remote.env.iter().find(|(name, _)| name == "GIT_SSH_COMMAND");
             let command = command.map(|(_, command)| command.as_str()).unwrap_or_default();
             assert!(command.contains(&format!("'HostKeyAlias={alias}'")), "{url}: {command}");
             assert!(command.contains(&format!("UserKnownHostsFile=\"{file}\"")), "{url}: {command}");

@@ -8,7 +8,7 @@ use std::time::Duration;
 use domain::NodeId;
 
 use super::messages::MembershipStatus;
-use super::{Ask, Members, Told};
+use super::{Members, MembersReply, MembersRequest};
 use crate::types::NodeAddress;
 use crate::wire::{self, Request, Response};
 
@@ -31,8 +31,8 @@ pub(crate) async fn run(members: Arc<Members>) {
     let mut applied = members.view.index();
     let (pause, mut leadership) = (members.silent_after(), members.leadership.clone());
     loop {
-        if let Some(name) = members.removed_here() {
-            return members.say_removed(name);
+        if let Some(name) = members.removal_in_state() {
+            return members.publish_removal(name);
         }
         // A node that leads without a majority counts as silent, too. It may have been removed under a later
         // leader, and then no member answers it.
@@ -40,8 +40,8 @@ pub(crate) async fn run(members: Arc<Members>) {
         let belongs = members.raft.is_initialized().await.unwrap_or(false);
         if belongs && (silent || !asked) {
             asked = true;
-            if let Some(name) = members.ask_standing().await {
-                return members.say_removed(name);
+            if let Some(name) = members.query_removal().await {
+                return members.publish_removal(name);
             }
         }
         let wait = async {
@@ -70,11 +70,11 @@ impl Members {
     /// Whether this node has heard from neither a leader nor a majority of followers for a while.
     pub(super) fn is_cut_off(&self) -> bool {
         let limit = self.silent_after();
-        self.heard.borrow().elapsed() >= limit && !self.is_followed(limit)
+        self.leader_contact.borrow().elapsed() >= limit && !self.has_quorum_ack(limit)
     }
 
     /// Whether this node leads and a majority has confirmed it within this time.
-    pub(super) fn is_followed(&self, within: Duration) -> bool {
+    pub(super) fn has_quorum_ack(&self, within: Duration) -> bool {
         let acknowledged =
             self.metrics().last_quorum_acked.map(|at| openraft::Instant::elapsed(&at.into_inner()));
         self.leadership.borrow().is_me && acknowledged.is_some_and(|ago| ago < within)
@@ -82,19 +82,19 @@ impl Members {
 
     /// The name of this node if the state has removed it and it no longer votes. Until then it is needed as a
     /// voter.
-    fn removed_here(&self) -> Option<String> {
+    fn removal_in_state(&self) -> Option<String> {
         let state = self.view.current().state.clone();
         let removed = state.removed.get(&NodeId(self.id()))?;
         let votes = self.metrics().membership_config.voter_ids().any(|id| id == self.id());
         (!votes).then(|| removed.name.to_string())
     }
 
-    fn say_removed(&self, name: String) {
+    fn publish_removal(&self, name: String) {
         self.removed.send_replace(Some(Removed { node: NodeId(self.id()), name }));
     }
 
     /// Asks all members. Returns the name under which this node was removed, if one of them reports that.
-    async fn ask_standing(&self) -> Option<String> {
+    async fn query_removal(&self) -> Option<String> {
         let others: Vec<(u64, NodeAddress)> = self
             .metrics()
             .membership_config
@@ -102,21 +102,21 @@ impl Members {
             .filter(|(id, _)| **id != self.id())
             .map(|(id, node)| (*id, node.clone()))
             .collect();
-        let asks = others.into_iter().map(|(id, node)| self.ask_standing_of(id, node));
+        let asks = others.into_iter().map(|(id, node)| self.query_removal_from(id, node));
         futures::future::join_all(asks).await.into_iter().flatten().next()
     }
 
-    async fn ask_standing_of(&self, id: u64, node: NodeAddress) -> Option<String> {
-        let addr = self.caller.book.find(id).unwrap_or(node.cluster_addr);
+    async fn query_removal_from(&self, id: u64, node: NodeAddress) -> Option<String> {
+        let addr = self.caller.addresses.find(id).unwrap_or(node.cluster_addr);
         let limit = self.caller.connect_timeout;
         let ask = async {
             let mut link = self.caller.open(&addr, None).await?;
-            let standing = Ask::Standing { cluster_addr: self.me.cluster_addr.clone() };
+            let standing = MembersRequest::Standing { cluster_addr: self.me.cluster_addr.clone() };
             wire::send(&mut link.stream, &Request::Members(standing)).await?;
             wire::receive::<Response>(&mut link.stream).await
         };
         match tokio::time::timeout(limit, ask).await {
-            Ok(Ok(Response::Members(Told::Standing(MembershipStatus::Removed(name))))) => Some(name),
+            Ok(Ok(Response::Members(MembersReply::Standing(MembershipStatus::Removed(name))))) => Some(name),
             Ok(Ok(_)) | Err(_) => None,
             Ok(Err(error)) => {
                 tracing::debug!(node = node.name, %error, "failed to ask a member for this node's status");
@@ -126,7 +126,7 @@ impl Members {
     }
 
     /// The status of the asking node, whose certificate was checked. Also records the node's address.
-    pub(super) fn standing_of(&self, from: u64, cluster_addr: &str) -> MembershipStatus {
+    pub(super) fn membership_status(&self, from: u64, cluster_addr: &str) -> MembershipStatus {
         let state = self.view.current().state.clone();
         let metrics = self.metrics();
         let known = metrics.membership_config.membership().get_node(&from).is_some();
@@ -136,7 +136,7 @@ impl Members {
             _ if known => {
                 let fits = (1..=domain::limits::MAX_ADDRESS_BYTES).contains(&cluster_addr.len());
                 if fits {
-                    self.caller.book.announce(from, cluster_addr);
+                    self.caller.addresses.announce(from, cluster_addr);
                 }
                 MembershipStatus::Member
             }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use domain::{RepoId, names};
 
 use super::clone_url::Credentials;
-use super::configured::configured;
+use super::config_file::read_config_file;
 use super::git::Git;
 use super::mirror::{Mirrors, is_commit_id};
-use super::staged::{self, Commit};
+use super::staging::{self, Commit};
 use super::submodules::{MAX_SUBMODULES, Submodule, listed};
-use super::{CloneUrl, Error, beginning_of};
+use super::{CloneUrl, Error, quote_path};
 use egress::Trust;
 
 /// Maximum nesting.
@@ -46,42 +46,42 @@ struct Superproject {
 }
 
 impl Submodules {
-    /// Checks out the submodules of a tree that [`staged::build`] made. Adds lines for the job's log to
-    /// `said`.
+    /// Checks out the submodules of a tree that [`staging::build`] made. Adds lines for the job's log to
+    /// `output`.
     pub(super) async fn fill(
         &self,
         tree: &Path,
-        of: &Commit<'_>,
-        said: &mut Vec<String>,
+        parent: &Commit<'_>,
+        output: &mut Vec<String>,
     ) -> Result<(), Error> {
         let mut left = vec![Superproject {
             tree: tree.to_owned(),
-            mirror: of.mirror.to_owned(),
-            commit: of.id.to_owned(),
+            mirror: parent.mirror.to_owned(),
+            commit: parent.id.to_owned(),
             url: None,
             prefix: String::new(),
             depth: 0,
         }];
         let mut number = 0;
         while let Some(superproject) = left.pop() {
-            let submodules = superproject.submodules(of.timeout).await?;
-            let mut links = superproject.links(&submodules, of.timeout).await?;
+            let submodules = superproject.submodules(parent.timeout).await?;
+            let mut links = superproject.links(&submodules, parent.timeout).await?;
             for submodule in submodules {
                 let Submodule { path, .. } = &submodule;
                 let place = format!("{}{path}", superproject.prefix);
-                let named = |why: String| Error::Submodule { place: place.clone(), why };
+                let submodule_error = |why: String| Error::Submodule { place: place.clone(), why };
                 let Some(commit) = links.remove(path) else { continue };
                 number += 1;
                 if number > MAX_SUBMODULES || superproject.depth == MAX_DEPTH {
                     let why = format!("the limits are {MAX_SUBMODULES} submodules and {MAX_DEPTH} levels");
-                    return Err(named(why));
+                    return Err(submodule_error(why));
                 }
                 let tree = superproject.tree.join(path);
-                if !is_ready(&superproject.tree, path).await.map_err(named)? {
+                if !is_ready(&superproject.tree, path).await.map_err(submodule_error)? {
                     continue;
                 }
                 let fetched = self.fetch(&submodule, superproject.url.as_ref(), &commit).await;
-                let (url, mirror) = fetched.map_err(named)?;
+                let (url, mirror) = fetched.map_err(submodule_error)?;
                 let origin = url.redacted();
                 let wanted = Commit {
                     mirror: &mirror,
@@ -90,12 +90,12 @@ impl Submodules {
                     id: &commit,
                     tags: false,
                     sparse: None,
-                    ..*of
+                    ..*parent
                 };
-                staged::build(&wanted, &tree).await?;
-                staged::own(&tree, of.timeout).await?;
-                superproject.register(&submodule.name, &origin, of.timeout).await?;
-                said.push(format!("submodule {place}: {commit} of {origin}"));
+                staging::build(&wanted, &tree).await?;
+                staging::own(&tree, parent.timeout).await?;
+                superproject.register(&submodule.name, &origin, parent.timeout).await?;
+                output.push(format!("submodule {place}: {commit} of {origin}"));
                 if self.recursive {
                     let (prefix, depth) = (format!("{place}/"), superproject.depth + 1);
                     left.push(Superproject { tree, mirror, commit, url: Some(url), prefix, depth });
@@ -138,10 +138,10 @@ impl Submodules {
     }
 }
 
-/// What to add to an error if `url` was asked without the credentials of `root` only because nobody has listed it.
+/// The hint for an error if `url` was fetched without the credentials of `root` because it is not in `scope`.
 pub(super) fn unlisted_hint(url: &CloneUrl, root: &CloneUrl, scope: &[String]) -> String {
     let has_credentials = *root.credentials() != Credentials::Nobody;
-    if scope.is_empty() || !has_credentials || !url.is_beside(root) || url.is_among(scope) {
+    if scope.is_empty() || !has_credentials || !url.is_beside(root) || url.matches_any(scope) {
         return String::new();
     }
     let name = url.repository();
@@ -153,15 +153,15 @@ pub(super) fn unlisted_hint(url: &CloneUrl, root: &CloneUrl, scope: &[String]) -
 impl Superproject {
     /// The submodules in `.gitmodules`, with checked names and paths.
     async fn submodules(&self, timeout: Duration) -> Result<Vec<Submodule>, Error> {
-        let entries = configured(&self.mirror, &self.commit, ".gitmodules", timeout).await?;
+        let entries = read_config_file(&self.mirror, &self.commit, ".gitmodules", timeout).await?;
         let place = format!("{}.gitmodules", self.prefix);
-        let named = |why: String| Error::Submodule { place: place.clone(), why };
-        let entries = entries.map_err(named)?;
+        let submodule_error = |why: String| Error::Submodule { place: place.clone(), why };
+        let entries = entries.map_err(submodule_error)?;
         // Parsing up to 16 MiB would block the async runtime.
         let all = tokio::task::spawn_blocking(move || listed(&entries)).await;
-        let all = all.unwrap_or_else(|join| Err(join.to_string())).map_err(named)?;
+        let all = all.unwrap_or_else(|join| Err(join.to_string())).map_err(submodule_error)?;
         for submodule in &all {
-            let place = || format!("{}{}", self.prefix, beginning_of(&submodule.path));
+            let place = || format!("{}{}", self.prefix, quote_path(&submodule.path));
             submodule.check().map_err(|why| Error::Submodule { place: place(), why })?;
         }
         Ok(all)

@@ -118,11 +118,11 @@ fn answers_are_sent_as_ever() -> Result<(), codec::Error> {
 
 #[test]
 fn what_cannot_be_is_refused() {
-    let read = |form: &Membership| {
-        let bytes = codec::encode(form)?;
-        codec::decode::<Membership>(&bytes, 100).map(RaftMembership::of)
+    let read = |encoded: &Membership| {
+        let bytes = codec::encode(encoded)?;
+        codec::decode::<Membership>(&bytes, 100).map(RaftMembership::from_encoded)
     };
     let nobody = Membership { voters: vec![BTreeSet::from([1])], nodes: BTreeMap::new() };
     assert!(matches!(read(&nobody), Ok(Err(_))), "a voter without an address");
-    assert!(VoteOf::<TypeConfig>::of(Vote { term: 1, voted_for: None, committed: false }).is_err());
+    assert!(VoteOf::<TypeConfig>::from_encoded(Vote { term: 1, voted_for: None, committed: false }).is_err());
 }

@@ -1,36 +1,36 @@
-//! Reads answers of engines that the library's types have no room for.
+//! Parses engine responses that do not fit bollard's types.
 
 use bollard::errors::Error as Bollard;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Parses an answer again after mending what is known to differ.
-pub(super) fn mended<T: DeserializeOwned>(answer: Result<T, Bollard>) -> Result<T, Bollard> {
+/// If a response failed to parse, fixes the known deviations and parses it again.
+pub(super) fn parse_leniently<T: DeserializeOwned>(answer: Result<T, Bollard>) -> Result<T, Bollard> {
     let Err(Bollard::JsonDataError { contents, .. }) = &answer else { return answer };
     let again = serde_json::from_str(contents).and_then(|mut json| {
-        mend(&mut json);
+        normalize_response(&mut json);
         serde_json::from_value(json)
     });
     again.or(answer)
 }
 
-fn mend(json: &mut Value) {
+fn normalize_response(json: &mut Value) {
     match json {
         // Docker with the containerd store, for the history of an image whose layers came with another one.
         Value::Null => *json = json!([]),
-        Value::Array(all) => all.iter_mut().for_each(mend),
+        Value::Array(all) => all.iter_mut().for_each(normalize_response),
         Value::Object(fields) => {
             // Empty for such an image, and never needed.
             fields.remove("RootFS");
             // Podman has more states.
-            for (place, of_podman, of_docker) in [
+            for (place, podman_state, docker_state) in [
                 ("/State", "stopped", "exited"),
                 ("/State/Status", "stopped", "exited"),
                 ("/State/Health/Status", "reset", "starting"),
                 ("/State/Health/Status", "stopped", "none"),
             ] {
-                if let Some(state) = json.pointer_mut(place).filter(|state| *state == of_podman) {
-                    *state = json!(of_docker);
+                if let Some(state) = json.pointer_mut(place).filter(|state| *state == podman_state) {
+                    *state = json!(docker_state);
                 }
             }
         }
@@ -46,7 +46,7 @@ mod tests {
 
     fn parsed<T: DeserializeOwned>(contents: &str) -> Result<T, Bollard> {
         assert!(serde_json::from_str::<T>(contents).is_err(), "the library reads it now");
-        mended(Err(Bollard::JsonDataError {
+        parse_leniently(Err(Bollard::JsonDataError {
             message: String::new(),
             contents: contents.to_owned(),
             column: 0,

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-use super::lines;
+use super::line_file;
 
 #[derive(Debug)]
-pub(super) struct Private {
+pub(super) struct PrivateImages {
     file: Option<PathBuf>,
     ids: Mutex<Ids>,
 }
@@ -19,26 +19,26 @@ pub(super) struct Private {
 struct Ids {
     private: BTreeSet<String>,
     /// The file could not be read, so that any image may be private.
-    is_unread: bool,
+    is_unreadable: bool,
     /// Images that the registry gave to a job without credentials since this process started.
     public: BTreeSet<String>,
 }
 
-impl Private {
+impl PrivateImages {
     /// Reads the file. Without a file, the ids are forgotten when this process ends.
     pub(super) fn open(file: Option<PathBuf>) -> Self {
-        let read = lines::read(file.as_deref());
+        let read = line_file::read(file.as_deref());
         if let Err(error) = &read {
             tracing::warn!(%error, ?file, "cannot read which images were pulled with credentials; all are pulled again");
         }
-        let is_unread = read.is_err();
+        let is_unreadable = read.is_err();
         let private = read.unwrap_or_default().into_iter().collect();
-        Self { file, ids: Mutex::new(Ids { private, is_unread, ..Ids::default() }) }
+        Self { file, ids: Mutex::new(Ids { private, is_unreadable, ..Ids::default() }) }
     }
 
     pub(super) fn has(&self, id: &str) -> bool {
         let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
-        ids.private.contains(id) || ids.is_unread && !ids.public.contains(id)
+        ids.private.contains(id) || ids.is_unreadable && !ids.public.contains(id)
     }
 
     /// Records that an image was pulled with credentials.
@@ -60,7 +60,7 @@ impl Private {
             return;
         }
         let Some(file) = &self.file else { return };
-        if let Err(error) = lines::write(file, &ids.private) {
+        if let Err(error) = line_file::write(file, &ids.private) {
             tracing::warn!(%error, ?file, "cannot save which images were pulled with credentials");
         }
     }
@@ -74,14 +74,14 @@ mod tests {
     fn private_images_are_remembered_after_a_restart() -> std::io::Result<()> {
         let dir = tempfile::tempdir()?;
         let file = Some(dir.path().join("private-images"));
-        let images = Private::open(file.clone());
+        let images = PrivateImages::open(file.clone());
         images.add("sha256:a".to_owned());
         images.add("sha256:b".to_owned());
         images.remove("sha256:a");
         images.add("sha256:a".to_owned());
-        let next = Private::open(file);
+        let next = PrivateImages::open(file);
         assert!(next.has("sha256:b") && !next.has("sha256:a"));
-        let unread = Private::open(Some(dir.path().to_owned()));
+        let unread = PrivateImages::open(Some(dir.path().to_owned()));
         unread.remove("sha256:a");
         assert!(unread.has("sha256:b") && !unread.has("sha256:a"));
         Ok(())

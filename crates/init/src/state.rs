@@ -16,13 +16,13 @@ use crate::sys;
 pub struct State {
     pub cancelled: bool,
     /// The last order that the node has announced.
-    pub told: u32,
+    pub announced: u32,
     /// Leaders of the process groups of running orders, until they are reaped.
     pub groups: BTreeSet<u32>,
     /// Detached orders that have not ended.
     pub detached: BTreeSet<u32>,
     /// Detached orders that must end now.
-    pub unwanted: BTreeSet<u32>,
+    pub to_cancel: BTreeSet<u32>,
     /// The last order that the node ran itself, and its exit code.
     pub host: Option<(u32, i32)>,
     /// Orders whose process has ended.
@@ -33,13 +33,13 @@ pub struct State {
 
 /// A time limit that does not count paused time.
 #[derive(Debug, Clone, Copy)]
-pub struct Limit {
+pub struct Deadline {
     at: Instant,
     /// Total paused time when the limit was set.
     paused: Duration,
 }
 
-impl Limit {
+impl Deadline {
     /// Remaining time, given the total paused time.
     fn left(self, paused: Duration) -> Duration {
         (self.at + paused.saturating_sub(self.paused)).saturating_duration_since(Instant::now())
@@ -48,16 +48,16 @@ impl Limit {
 
 /// The shared state, and a condition variable for its changes.
 #[derive(Debug)]
-pub struct Shared {
+pub struct SharedState {
     state: Mutex<State>,
-    bell: Condvar,
+    wakeup: Condvar,
     lease: Option<Lease>,
 }
 
-impl Shared {
+impl SharedState {
     /// `lease` is where the permit is read from.
     pub fn new(lease: Option<Lease>) -> Self {
-        Self { state: Mutex::default(), bell: Condvar::new(), lease }
+        Self { state: Mutex::default(), wakeup: Condvar::new(), lease }
     }
 
     /// Total paused time. Always read again, because a job that resumes must know it at once.
@@ -70,17 +70,17 @@ impl Shared {
     }
 
     /// A limit this many milliseconds from now. 0 means no limit.
-    pub fn after(&self, ms: u64) -> Option<Limit> {
-        (ms > 0).then(|| Limit { at: Instant::now() + Duration::from_millis(ms), paused: self.paused() })
+    pub fn after(&self, ms: u64) -> Option<Deadline> {
+        (ms > 0).then(|| Deadline { at: Instant::now() + Duration::from_millis(ms), paused: self.paused() })
     }
 
     /// Whether there is a limit and it has passed.
-    pub fn is_over(&self, limit: Option<Limit>) -> bool {
+    pub fn is_over(&self, limit: Option<Deadline>) -> bool {
         limit.is_some_and(|limit| limit.left(self.paused()).is_zero())
     }
 
     /// The limit that ends first.
-    pub fn earlier(&self, a: Option<Limit>, b: Option<Limit>) -> Option<Limit> {
+    pub fn earlier(&self, a: Option<Deadline>, b: Option<Deadline>) -> Option<Deadline> {
         let paused = self.paused();
         a.into_iter().chain(b).min_by_key(|limit| limit.left(paused))
     }
@@ -92,11 +92,11 @@ impl Shared {
     /// Changes the state and wakes all waiting threads.
     pub fn change(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.lock());
-        self.bell.notify_all();
+        self.wakeup.notify_all();
     }
 
     /// Waits until `holds` is true, or returns false when the limit has passed.
-    pub fn wait(&self, limit: Option<Limit>, holds: impl Fn(&State) -> bool) -> bool {
+    pub fn wait(&self, limit: Option<Deadline>, holds: impl Fn(&State) -> bool) -> bool {
         let mut state = self.lock();
         loop {
             if holds(&state) {
@@ -104,8 +104,8 @@ impl Shared {
             }
             state = match limit.map(|limit| limit.left(self.paused())) {
                 Some(left) if left.is_zero() => return false,
-                Some(left) => self.bell.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
-                None => self.bell.wait(state).unwrap_or_else(PoisonError::into_inner),
+                Some(left) => self.wakeup.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
+                None => self.wakeup.wait(state).unwrap_or_else(PoisonError::into_inner),
             };
         }
     }
@@ -114,7 +114,7 @@ impl Shared {
 /// Kills the running steps and exits at once, because the node may no longer run the attempt. Nothing more is
 /// written and no order is run. The state stays locked, so that no process can start.
 #[expect(clippy::disallowed_methods, reason = "main waits for a step or writes, and neither may go on")]
-pub fn end(shared: &Shared, code: i32) -> ! {
+pub fn end(shared: &SharedState, code: i32) -> ! {
     let state = shared.lock();
     for group in &state.groups {
         sys::signal_group(*group, sys::KILL);
@@ -123,7 +123,7 @@ pub fn end(shared: &Shared, code: i32) -> ! {
 }
 
 /// Handles the lines of the control FIFO. Invalid lines are ignored, because there is nobody to tell.
-pub fn obey(control: File, shared: Arc<Shared>) {
+pub fn read_control_fifo(control: File, shared: Arc<SharedState>) {
     for line in BufReader::new(control).split(b'\n') {
         let Ok(line) = line else { return };
         let line = String::from_utf8_lossy(&line);
@@ -131,7 +131,7 @@ pub fn obey(control: File, shared: Arc<Shared>) {
         match (words.next(), words.next().map(str::parse::<u32>), words.next().map(str::parse)) {
             (Some("cancel"), None, None) => shared.change(|s| s.cancelled = true),
             (Some("kill"), None, None) => end(&shared, 128 + sys::KILL),
-            (Some("order"), Some(Ok(order)), None) => shared.change(|s| s.told = s.told.max(order)),
+            (Some("order"), Some(Ok(order)), None) => shared.change(|s| s.announced = s.announced.max(order)),
             (Some("host"), Some(Ok(order)), Some(Ok(code))) => {
                 shared.change(|s| s.host = Some((order, code)))
             }

@@ -12,7 +12,7 @@ const MAX_BYTES: u64 = 1024 * 1024;
 
 /// Returns keys as git writes them with their values, in order; nothing if the file is missing. The inner
 /// error says what is wrong with the file.
-pub(super) async fn configured(
+pub(super) async fn read_config_file(
     mirror: &Path,
     commit: &str,
     name: &str,

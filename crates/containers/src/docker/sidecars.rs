@@ -18,20 +18,20 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use super::super::beside::{Beside, BesideSpec, Bytestream, Called, MadeWith, Standing};
 use super::super::eviction::{Eviction, Kind, Usage};
 use super::super::{ContainerId, Error, Exit, Extras, Part};
-use super::answers::mended;
-use super::blame::{excerpt, ignore_missing, request_error, start_error, status, words};
+use super::classify_error::{error_text, excerpt, ignore_missing, request_error, start_error, status};
 use super::engine::Engine;
-use super::images::is_hollow;
+use super::images::lacks_metadata;
 use super::labels::NODE;
 use super::lifecycle::named;
-use super::networks::network_of;
-use super::{DockerExecutor, body, own_engine};
+use super::networks::slot_network;
+use super::responses::parse_leniently;
+use super::{DockerExecutor, body, job_engine};
 
 /// Label of a volume: the repository that owns it.
 const REPO: &str = "troupe.repo";
 
 impl Engine {
-    pub(super) async fn make_volumes(&self, extras: &Extras) -> Result<(), Error> {
+    pub(super) async fn create_volumes(&self, extras: &Extras) -> Result<(), Error> {
         for volume in &extras.volumes {
             let Some((repo, name)) = &volume.name else { continue };
             let labels = HashMap::from([
@@ -40,13 +40,13 @@ impl Engine {
             ]);
             let name = body::volume(self.node, *repo, name);
             // Wait while the volume is being evicted.
-            let turn = self.images.turn(&name);
-            let _mine = turn.lock().await;
+            let image_lock = self.images.image_lock(&name);
+            let _guard = image_lock.lock().await;
             // The engine reports no error when the volume exists already.
             let request =
                 VolumeCreateRequest { name: Some(name.clone()), labels: Some(labels), ..Default::default() };
-            let made = self.docker.create_volume(request).await;
-            made.map_err(|e| start_error("create a volume", &e))?;
+            let created = self.docker.create_volume(request).await;
+            created.map_err(|e| start_error("create a volume", &e))?;
             self.ledger.add(Kind::Volume, &name, []);
             self.ledger.touch(Kind::Volume, &name);
         }
@@ -56,15 +56,15 @@ impl Engine {
     /// The command line to run. The image's own command is used only with the image's own entrypoint.
     async fn argv(&self, spec: &BesideSpec) -> Result<Vec<String>, Error> {
         let image = self.images.inspect(&spec.image).await?;
-        let (entrypoint, cmd) = match image.config.as_ref().filter(|_| !is_hollow(&image)) {
+        let (entrypoint, cmd) = match image.config.as_ref().filter(|_| !lacks_metadata(&image)) {
             Some(config) => (config.entrypoint.clone(), config.cmd.clone()),
-            None => self.command_of(&image.id.unwrap_or_default()).await?,
+            None => self.image_command(&image.id.unwrap_or_default()).await?,
         };
-        let of_options = spec.extras.options.entrypoint.as_ref();
+        let from_options = spec.extras.options.entrypoint.as_ref();
         let own = spec
             .entrypoint
             .clone()
-            .or_else(|| of_options.map(|one| if one.is_empty() { Vec::new() } else { vec![one.clone()] }));
+            .or_else(|| from_options.map(|one| if one.is_empty() { Vec::new() } else { vec![one.clone()] }));
         let command = match (&spec.command, &own) {
             (Some(command), _) => command.clone(),
             (None, Some(_)) => Vec::new(),
@@ -78,38 +78,38 @@ impl Engine {
         Ok(argv)
     }
 
-    pub(super) async fn create_beside(
+    pub(super) async fn create_sidecar(
         &self,
         mut spec: BesideSpec,
-        heard: bool,
+        attach: bool,
     ) -> Result<(ContainerId, Bytestream), Error> {
         // Services see no workspace, so they keep their image's user.
         if matches!(spec.part, Part::Step(_)) {
-            self.as_user(&mut spec.extras.options);
+            self.apply_default_user(&mut spec.extras.options);
         }
-        let network = self.network(network_of(self.node, spec.slot)).await?;
-        self.make_volumes(&spec.extras).await?;
+        let network = self.network(slot_network(self.node, spec.slot)).await?;
+        self.create_volumes(&spec.extras).await?;
         let argv = self.argv(&spec).await?;
         let name = named(spec.attempt, &spec.part);
         let (attempt, fence, part, lease) = (spec.attempt, spec.fence, spec.part.clone(), spec.lease.clone());
         let mut body = body::beside(spec, self.node, &self.init, network, argv)?;
         if part == Part::Engine {
-            own_engine::open(body.host_config.get_or_insert_default(), &self.engine_capabilities);
+            job_engine::open(body.host_config.get_or_insert_default(), &self.engine_capabilities);
         }
-        let (id, ran) = self.make(&name, attempt, fence, part, body).await?;
-        let output = match (heard, ran) {
+        let (id, ran) = self.create_or_adopt(&name, attempt, fence, part, body).await?;
+        let output = match (attach, ran) {
             (false, _) => futures::stream::empty().boxed(),
-            (true, false) => self.listen(&id).await?,
-            (true, true) => self.repeat(&id),
+            (true, false) => self.attach_output(&id).await?,
+            (true, true) => self.replay_output(&id),
         };
         if !ran {
-            self.start_made(&id, &lease).await?;
+            self.start_created(&id, &lease).await?;
         }
         Ok((id, output))
     }
 
     /// Streams a container's output from now on.
-    async fn listen(&self, id: &ContainerId) -> Result<Bytestream, Error> {
+    async fn attach_output(&self, id: &ContainerId) -> Result<Bytestream, Error> {
         let options =
             query::AttachContainerOptions { stream: true, stdout: true, stderr: true, ..Default::default() };
         let attached = self.docker.attach_container(&id.0, Some(options)).await;
@@ -121,18 +121,18 @@ impl Engine {
     /// Streams the output that the engine has kept of a container that was started before, then what follows
     /// until it ends. The container may have ended long ago, and attaching to an ended container would wait
     /// for ever.
-    fn repeat(&self, id: &ContainerId) -> Bytestream {
+    fn replay_output(&self, id: &ContainerId) -> Bytestream {
         let options = query::LogsOptions { follow: true, stdout: true, stderr: true, ..Default::default() };
         let output = self.docker.logs(&id.0, Some(options)).map_ok(LogOutput::into_bytes);
         output.map_err(|e| request_error("read the container's log", &e)).boxed()
     }
 
-    async fn look_at(&self, id: &str) -> Result<Standing, Error> {
-        let seen = match mended(self.docker.inspect_container(id, None).await) {
+    async fn service_status(&self, id: &str) -> Result<Standing, Error> {
+        let inspected = match parse_leniently(self.docker.inspect_container(id, None).await) {
             Err(e) if status(&e) == Some(404) => return Err(Error::Gone(id.to_owned())),
-            seen => seen.map_err(|e| request_error("inspect the container", &e))?,
+            inspected => inspected.map_err(|e| request_error("inspect the container", &e))?,
         };
-        let state = seen.state.unwrap_or_default();
+        let state = inspected.state.unwrap_or_default();
         if matches!(state.status, Some(ContainerStateStatusEnum::EXITED | ContainerStateStatusEnum::DEAD)) {
             return Ok(Standing::Ended(Exit {
                 code: state.exit_code.unwrap_or(-1),
@@ -143,7 +143,7 @@ impl Engine {
         let health = state.health.unwrap_or_default();
         Ok(match health.status {
             Some(HealthStatusEnum::STARTING) if self.images.is_podman().await? => {
-                let check = seen.config.and_then(|config| config.healthcheck).unwrap_or_default();
+                let check = inspected.config.and_then(|config| config.healthcheck).unwrap_or_default();
                 self.check_health(id, &state.started_at.unwrap_or_default(), check).await?
             }
             Some(HealthStatusEnum::STARTING) => Standing::Starting,
@@ -156,7 +156,7 @@ impl Engine {
         })
     }
 
-    pub(super) async fn end_of_output(&self, id: &str, lines: u32) -> Result<Vec<u8>, Error> {
+    pub(super) async fn tail_output(&self, id: &str, lines: u32) -> Result<Vec<u8>, Error> {
         let options =
             query::LogsOptions { stdout: true, stderr: true, tail: lines.to_string(), ..Default::default() };
         let mut bytes = Vec::new();
@@ -176,7 +176,7 @@ impl Engine {
         // The first part tells whether the path exists.
         match parts.next().await {
             None => Ok(None),
-            Some(Err(e)) if status(&e) == Some(404) || words(&e).contains("not a directory") => Ok(None),
+            Some(Err(e)) if status(&e) == Some(404) || error_text(&e).contains("not a directory") => Ok(None),
             Some(Err(e)) => Err(failed(e)),
             Some(Ok(first)) => {
                 let first = futures::stream::once(async { Ok(first) });
@@ -186,15 +186,16 @@ impl Engine {
     }
 
     async fn address(&self, id: &str) -> Result<Option<IpAddr>, Error> {
-        let seen = mended(self.docker.inspect_container(id, None).await);
-        let settings = seen.map_err(|e| request_error("inspect the container", &e))?.network_settings;
+        let inspected = parse_leniently(self.docker.inspect_container(id, None).await);
+        let settings = inspected.map_err(|e| request_error("inspect the container", &e))?.network_settings;
         let networks = settings.and_then(|settings| settings.networks).unwrap_or_default();
         Ok(networks.into_values().find_map(|network| network.ip_address?.parse().ok()))
     }
 
     async fn made_with(&self, id: &str) -> Result<MadeWith, Error> {
-        let seen = mended(self.docker.inspect_container(id, None).await);
-        let config = seen.map_err(|e| request_error("inspect the container", &e))?.config.unwrap_or_default();
+        let inspected = parse_leniently(self.docker.inspect_container(id, None).await);
+        let config =
+            inspected.map_err(|e| request_error("inspect the container", &e))?.config.unwrap_or_default();
         let pair =
             |text: String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let env = config.env.unwrap_or_default().into_iter().filter_map(pair).collect();
@@ -226,7 +227,7 @@ impl Engine {
 
 impl Beside for DockerExecutor {
     fn called(&self, attempt: AttemptId, part: &Part, slot: u16) -> Called {
-        Called { id: named(attempt, part), network: network_of(self.node, slot) }
+        Called { id: named(attempt, part), network: slot_network(self.node, slot) }
     }
 
     fn ensure_image_as<'a>(
@@ -251,9 +252,9 @@ impl Beside for DockerExecutor {
     fn start_beside(
         &self,
         spec: BesideSpec,
-        heard: bool,
+        attach: bool,
     ) -> BoxFuture<'_, Result<(ContainerId, Bytestream), Error>> {
-        async move { self.engine()?.create_beside(spec, heard).await }.boxed()
+        async move { self.engine()?.create_sidecar(spec, attach).await }.boxed()
     }
 
     fn start_engine<'a>(
@@ -261,7 +262,7 @@ impl Beside for DockerExecutor {
         spec: BesideSpec,
         socket: &'a str,
     ) -> BoxFuture<'a, Result<ContainerId, Error>> {
-        async move { self.engine()?.start_own_engine(spec, socket).await }.boxed()
+        async move { self.engine()?.start_job_engine(spec, socket).await }.boxed()
     }
 
     fn give_back<'a>(
@@ -273,7 +274,7 @@ impl Beside for DockerExecutor {
     }
 
     fn standing<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<Standing, Error>> {
-        async move { self.engine()?.look_at(&id.0).await }.boxed()
+        async move { self.engine()?.service_status(&id.0).await }.boxed()
     }
 
     fn address<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<Option<IpAddr>, Error>> {
@@ -281,7 +282,7 @@ impl Beside for DockerExecutor {
     }
 
     fn last_output<'a>(&'a self, id: &'a ContainerId, lines: u32) -> BoxFuture<'a, Result<Vec<u8>, Error>> {
-        async move { self.engine()?.end_of_output(&id.0, lines).await }.boxed()
+        async move { self.engine()?.tail_output(&id.0, lines).await }.boxed()
     }
 
     fn take<'a>(
@@ -301,8 +302,9 @@ impl Beside for DockerExecutor {
             let options = query::UploadToContainerOptions { path: "/".to_owned(), ..Default::default() };
             // The engine answers only after the last byte, and there can be gigabytes.
             let docker = self.engine()?.docker.clone().with_timeout(std::time::Duration::from_secs(3600));
-            let given = docker.upload_to_container(&id.0, Some(options), bollard::body_try_stream(tar)).await;
-            given.map_err(|e| request_error("write files of the container", &e))
+            let explicit =
+                docker.upload_to_container(&id.0, Some(options), bollard::body_try_stream(tar)).await;
+            explicit.map_err(|e| request_error("write files of the container", &e))
         }
         .boxed()
     }
@@ -337,7 +339,10 @@ impl Beside for DockerExecutor {
     }
 
     fn image_id<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<String, Error>> {
-        async move { self.engine()?.images.here(image).await?.ok_or_else(|| Error::ImageGone(image.to_owned())) }.boxed()
+        async move {
+            self.engine()?.images.local_id(image).await?.ok_or_else(|| Error::ImageGone(image.to_owned()))
+        }
+        .boxed()
     }
 
     fn image_has<'a>(&'a self, image: &'a str, path: &'a str) -> BoxFuture<'a, Result<bool, Error>> {

@@ -13,7 +13,7 @@ use super::Members;
 use crate::store::{Store, upgrade};
 
 /// How soon a link is closed after its other side was removed.
-const LOOK: Duration = Duration::from_secs(1);
+const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Store {
     /// Passes on only links that members have opened. Closes them when the member is removed.
@@ -23,7 +23,7 @@ impl Store {
         let (store, shutdown) = (self.downgrade(), self.shutdown_token());
         self.tasks().spawn(async move {
             let (mut open, mut unknown) = (Vec::<(PeerName, Hold)>::new(), JoinSet::new());
-            let mut look = tokio::time::interval(LOOK);
+            let mut leader_view = tokio::time::interval(MEMBERSHIP_CHECK_INTERVAL);
             loop {
                 let link = tokio::select! {
                     biased;
@@ -33,14 +33,14 @@ impl Store {
                         None => return,
                     },
                     Some(Ok(Some(link))) = unknown.join_next() => link,
-                    _ = look.tick() => {
+                    _ = leader_view.tick() => {
                         let Some(store) = upgrade(&store) else { return };
-                        open.retain(|(peer, hold)| !hold.is_over() && store.membership().is_named(peer));
+                        open.retain(|(peer, hold)| !hold.is_over() && store.membership().is_member_name(peer));
                         continue;
                     }
                 };
                 let Some(store) = upgrade(&store) else { return };
-                if !store.membership().is_named(&link.peer) {
+                if !store.membership().is_member_name(&link.peer) {
                     unknown.spawn(wait_for(store, link));
                     continue;
                 }
@@ -57,7 +57,7 @@ impl Store {
 /// Returns the link if its other side turns out to be a member. It may have joined a moment ago.
 async fn wait_for(store: Store, link: Link) -> Option<Link> {
     let current = store.linearizable().await;
-    if store.membership().is_named(&link.peer) {
+    if store.membership().is_member_name(&link.peer) {
         return Some(link);
     }
     let (peer, remote) = (&link.peer, &link.remote);
@@ -76,7 +76,7 @@ async fn wait_for(store: Store, link: Link) -> Option<Link> {
 }
 
 impl Members {
-    fn is_named(&self, peer: &PeerName) -> bool {
+    fn is_member_name(&self, peer: &PeerName) -> bool {
         let state = &self.view.current().state;
         let in_state = |name: NodeName| state.member_of_name(&name).is_some();
         if peer.as_str().parse().is_ok_and(in_state) {

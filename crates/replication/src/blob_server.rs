@@ -11,7 +11,8 @@ use storage::blobs::{ByteStream, Source, blocking};
 use crate::ClusterStorage;
 use crate::bulk::{COPIED, FetchError, Shelf, Wanted};
 
-/// Copies leave this many times the reserve free on top of it. At the reserve itself, the node takes no new work.
+/// A node accepts a copy only if this multiple of the reserve stays free above the reserve, where it stops taking
+/// work.
 const HEADROOM: u64 = 3;
 
 impl Shelf for ClusterStorage {
@@ -20,7 +21,7 @@ impl Shelf for ClusterStorage {
             let served = match wanted {
                 Wanted::Log(request) => self.serve_log(request).await,
                 Wanted::Whole { digest } => self.serve_whole(digest).await,
-                Wanted::Range { blob, start, end } => self.read_here(blob, start..end).await,
+                Wanted::Range { blob, start, end } => self.read_local(blob, start..end).await,
                 Wanted::Copy { blob, from } => self.take_copy(blob, from).await,
             };
             served.map_err(|error| match error.kind() {

@@ -12,7 +12,7 @@ use super::super::Error;
 pub(super) const INVALID_NAME: &str = "normalizing image";
 
 /// Errors that only the job's image or its resources can cause.
-const JOB: [&str; 12] = [
+const JOB_ERRORS: [&str; 12] = [
     INVALID_NAME,
     "but is not a directory",
     "unable to set memory limit",
@@ -28,7 +28,7 @@ const JOB: [&str; 12] = [
 ];
 
 /// Errors because this machine lacks something. Another machine may have it.
-const MACHINE: [&str; 9] = [
+const MACHINE_ERRORS: [&str; 9] = [
     "address pools",
     "no available IPv4 addresses",
     "non-overlapping IPv4 address pool",
@@ -44,7 +44,7 @@ const MACHINE: [&str; 9] = [
 
 /// Errors about a device that the node offers but the engine cannot provide. They fail the job: as a fault of the
 /// machine, they would also keep jobs without devices away from it.
-const DEVICE: [&str; 5] = [
+const DEVICE_ERRORS: [&str; 5] = [
     "stat /dev/",
     "could not select device driver",
     "error gathering device information",
@@ -53,10 +53,10 @@ const DEVICE: [&str; 5] = [
 ];
 
 /// Errors from an engine that is shutting down, whatever it was doing.
-const STOPPING: [&str; 3] = ["context canceled", "unexpected EOF", "transport is closing"];
+const SHUTDOWN_ERRORS: [&str; 3] = ["context canceled", "unexpected EOF", "transport is closing"];
 
 /// Temporary errors of a registry: a rate limit, a timeout, an internal error.
-const PASSING: [&str; 11] = [
+const TEMPORARY_ERRORS: [&str; 11] = [
     "toomanyrequests",
     "too many requests",
     "429 Too Many Requests",
@@ -71,13 +71,14 @@ const PASSING: [&str; 11] = [
 ];
 
 /// Whether a pull that failed with this text may succeed a little later.
-pub(super) fn is_temporary(words: &str) -> bool {
-    any(&PASSING, words)
+pub(super) fn is_temporary(error_text: &str) -> bool {
+    any(&TEMPORARY_ERRORS, error_text)
 }
 
-/// Whether a pull that failed with this text got no decision of the registry.
-pub(super) fn is_outage(words: &str) -> bool {
-    is_temporary(words) || any(&["dial tcp", "connection refused", "no such host", "pull stalled"], words)
+/// Whether this pull error means that the registry is unavailable, not that it refused.
+pub(super) fn is_outage(error_text: &str) -> bool {
+    is_temporary(error_text)
+        || any(&["dial tcp", "connection refused", "no such host", "pull stalled"], error_text)
 }
 
 /// The HTTP status of the engine's answer. None when there was no answer.
@@ -90,11 +91,11 @@ pub(super) fn status(error: &Bollard) -> Option<u16> {
 
 /// Whether something cannot be removed because it is in use. Engines differ in the status they return.
 pub(super) fn is_in_use(error: &Bollard) -> bool {
-    matches!(status(error), Some(403 | 409)) || words(error).contains("is being used")
+    matches!(status(error), Some(403 | 409)) || error_text(error).contains("is being used")
 }
 
 /// The engine's own error text.
-pub(super) fn words(error: &Bollard) -> String {
+pub(super) fn error_text(error: &Bollard) -> String {
     match error {
         Bollard::DockerResponseServerError { message, .. } => message.clone(),
         Bollard::DockerStreamError { error } => error.clone(),
@@ -107,31 +108,31 @@ pub(super) fn excerpt(output: &str) -> String {
     output.trim().chars().take(1000).collect()
 }
 
-fn any(known: &[&str], words: &str) -> bool {
-    known.iter().any(|known| words.contains(known))
+fn any(known: &[&str], error_text: &str) -> bool {
+    known.iter().any(|known| error_text.contains(known))
 }
 
 /// An error of a request that the job cannot have caused.
 pub(super) fn request_error(action: &'static str, error: &Bollard) -> Error {
     match status(error) {
-        Some(code) => Error::Unreachable(format!("cannot {action} (status {code}): {}", words(error))),
-        None => Error::Unreachable(format!("cannot {action}: {}", words(error))),
+        Some(code) => Error::Unreachable(format!("cannot {action} (status {code}): {}", error_text(error))),
+        None => Error::Unreachable(format!("cannot {action}: {}", error_text(error))),
     }
 }
 
 /// An error of creating or starting a container.
 pub(super) fn start_error(action: &'static str, error: &Bollard) -> Error {
-    let (status, why) = (status(error), words(error));
+    let (status, why) = (status(error), error_text(error));
     match status {
         None => request_error(action, error),
-        Some(_) if any(&MACHINE, &why) => Error::Machine { action, why },
-        Some(_) if any(&DEVICE, &why) => Error::Refused {
+        Some(_) if any(&MACHINE_ERRORS, &why) => Error::Machine { action, why },
+        Some(_) if any(&DEVICE_ERRORS, &why) => Error::Refused {
             action: "give the job its devices",
             why: format!("{why}; check node.devices and the drivers on this node"),
         },
         Some(404) if why.to_lowercase().contains("no such image") => Error::ImageGone(why),
         Some(404 | 409) => request_error(action, error),
-        Some(500..) if !any(&JOB, &why) => request_error(action, error),
+        Some(500..) if !any(&JOB_ERRORS, &why) => request_error(action, error),
         Some(_) => Error::Refused { action, why },
     }
 }
@@ -150,11 +151,12 @@ pub(super) fn build_error(error: &Bollard) -> Error {
 /// An error of a request with progress reports. The engine also answers 500 when others are at fault, such as
 /// a registry or a Dockerfile.
 fn stream_error(action: &'static str, error: &Bollard, others: impl FnOnce(String) -> Error) -> Error {
-    let why = words(error);
-    let said = matches!(error, Bollard::DockerResponseServerError { .. } | Bollard::DockerStreamError { .. });
-    match said {
-        true if any(&MACHINE, &why) => Error::Machine { action, why },
-        true if !any(&STOPPING, &why) => others(why),
+    let why = error_text(error);
+    let output =
+        matches!(error, Bollard::DockerResponseServerError { .. } | Bollard::DockerStreamError { .. });
+    match output {
+        true if any(&MACHINE_ERRORS, &why) => Error::Machine { action, why },
+        true if !any(&SHUTDOWN_ERRORS, &why) => others(why),
         _ => request_error(action, error),
     }
 }
@@ -162,11 +164,15 @@ fn stream_error(action: &'static str, error: &Bollard, others: impl FnOnce(Strin
 /// Ignores errors that say the container is already in the wanted state or has ended.
 pub(super) fn ignore_already_done(done: Result<(), Bollard>, action: &'static str) -> Result<(), Error> {
     // Not every engine version has a separate status for this.
-    let so = |e: &Bollard| {
-        ["is not paused", "is already paused", "is not running"].iter().any(|so| words(e).contains(so))
+    let is_already_done = |e: &Bollard| {
+        ["is not paused", "is already paused", "is not running"]
+            .iter()
+            .any(|is_already_done| error_text(e).contains(is_already_done))
     };
     match done {
-        Err(e) if !matches!(status(&e), Some(404 | 409)) && !so(&e) => Err(request_error(action, &e)),
+        Err(e) if !matches!(status(&e), Some(404 | 409)) && !is_already_done(&e) => {
+            Err(request_error(action, &e))
+        }
         _ => Ok(()),
     }
 }
@@ -189,8 +195,8 @@ mod tests {
     #[test]
     fn start_errors_are_classified_by_their_text() {
         let oci = "failed to create shim task: OCI runtime create failed: runc create failed: ";
-        let of = |status, words: &str| start_error("start", &answer(status, words));
-        for (status, words) in [
+        let of = |status, error_text: &str| start_error("start", &answer(status, error_text));
+        for (status, error_text) in [
             (500, "unable to find user ghost: no matching entries in passwd file"),
             (400, "unable to find user ghost: no matching entries in passwd file"),
             (500, "Cannot mkdir: /workspace is not a directory"),
@@ -199,23 +205,23 @@ mod tests {
             (500, &format!("{oci}container init was OOM-killed (memory limit too low?)")),
             (400, &format!("{oci}error mounting \"/a\" to rootfs at \"/workspace\": not a directory")),
         ] {
-            assert!(matches!(of(status, words), Error::Refused { .. }), "{words}");
+            assert!(matches!(of(status, error_text), Error::Refused { .. }), "{error_text}");
         }
-        for (status, words) in [
+        for (status, error_text) in [
             (404, "could not find an available, non-overlapping IPv4 address pool among the defaults"),
             (400, "all predefined address pools have been fully subnetted"),
             (500, "write /var/lib/docker/tmp: no space left on device"),
             (400, &format!("{oci}exec: \"/troupe-init\": stat /troupe-init: no such file or directory")),
         ] {
-            assert!(matches!(of(status, words), Error::Machine { .. }), "{words}");
+            assert!(matches!(of(status, error_text), Error::Machine { .. }), "{error_text}");
         }
         assert!(matches!(of(404, "No such image: x:1"), Error::ImageGone(_)));
-        for (status, words) in [
+        for (status, error_text) in [
             (500, "dial unix:///run/containerd/containerd.sock: timeout"),
             (503, ""),
             (404, "network troupe-1-slot-0 not found"),
         ] {
-            assert!(matches!(of(status, words), Error::Unreachable(_)), "{words}");
+            assert!(matches!(of(status, error_text), Error::Unreachable(_)), "{error_text}");
         }
         assert!(matches!(start_error("start", &Bollard::RequestTimeoutError), Error::Unreachable(_)));
     }
@@ -228,12 +234,12 @@ mod tests {
         assert!(matches!(of(refused), Error::ImageMissing { .. }));
         assert!(matches!(of(stream("toomanyrequests: slow down")), Error::ImageMissing { .. }));
         assert!(matches!(of(stream("write /x: no space left on device")), Error::Machine { .. }));
-        for words in [
+        for error_text in [
             "toomanyrequests: You have reached your pull rate limit",
             "received unexpected HTTP status: 503 Service Unavailable",
             "Get \"https://r/v2/\": net/http: TLS handshake timeout",
         ] {
-            assert!(is_temporary(words), "{words}");
+            assert!(is_temporary(error_text), "{error_text}");
         }
         assert!(!is_temporary("manifest for x:1 not found") && !is_temporary("connect: connection refused"));
         assert!(matches!(of(stream("context canceled")), Error::Unreachable(_)));
