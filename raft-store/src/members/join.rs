@@ -94,9 +94,9 @@ impl Ticket {
     }
 
     async fn ask(&self, addr: &str, newcomer: &Newcomer) -> Result<JoinReply, String> {
-        let describe_refusal = |error: transport::Error| error.to_string();
+        let to_text = |error: transport::Error| error.to_string();
         let mut connection =
-            transport::join::dial(addr, self.fingerprint, JOIN_TIMEOUT).await.map_err(describe_refusal)?;
+            transport::join::dial(addr, self.fingerprint, JOIN_TIMEOUT).await.map_err(to_text)?;
         let join_request = JoinRequest {
             secret: self.secret().to_owned(),
             node: newcomer.node,
@@ -105,8 +105,8 @@ impl Ticket {
             csr_pem: newcomer.csr_pem.clone(),
         };
         let frame = codec::encode(&join_request).map_err(|e| e.to_string())?;
-        connection.send(&frame).await.map_err(describe_refusal)?;
-        let answer = connection.receive().await.map_err(describe_refusal)?;
+        connection.send(&frame).await.map_err(to_text)?;
+        let answer = connection.receive().await.map_err(to_text)?;
         codec::decode(&answer, transport::join::MAX_FRAME).map_err(|e| format!("{addr}: {e}"))
     }
 }

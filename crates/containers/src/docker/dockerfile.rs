@@ -260,13 +260,13 @@ mod tests {
             let why = Dockerfile::read(&format!("FROM a\n{bad}")).err().ok_or(bad)?;
             assert!(why.starts_with("line 2 of the Dockerfile: "), "{bad}: {why}");
         }
-        for is_valid_byte in [
+        for valid in [
             "ADD file.tar vendor/github.com/x $HOME/",
             "ADD --chown=$ID [\"a file\", \"$HOME\"]",
             "RUN curl http://x/y \\\n  && add http://x/y z",
             "COPY file /y\n# ADD http://x/y /y",
         ] {
-            Dockerfile::read(&format!("FROM a\n{is_valid_byte}"))?;
+            Dockerfile::read(&format!("FROM a\n{valid}"))?;
         }
         assert!(Dockerfile::read("# escape=`\nFROM a").is_err());
         Ok(())
@@ -314,8 +314,8 @@ mod tests {
         for bad in ["ADD http://x/y /y", "COPY --from=x a b", "ADD \\\n  x /", "\u{feff}ADD http://x/y /y"] {
             assert!(check_trigger(bad).is_err(), "{bad}");
         }
-        for is_valid_byte in ["ADD . /app", "COPY --from=0 a b", "COPY . /app", "RUN curl http://x"] {
-            assert_eq!(check_trigger(is_valid_byte), Ok(()), "{is_valid_byte}");
+        for valid in ["ADD . /app", "COPY --from=0 a b", "COPY . /app", "RUN curl http://x"] {
+            assert_eq!(check_trigger(valid), Ok(()), "{valid}");
         }
     }
 }

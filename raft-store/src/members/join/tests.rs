@@ -49,7 +49,7 @@ async fn invalid_join_requests_are_refused_with_the_reason() -> Result {
         let (name, cluster_addr, csr_pem) = (name.to_owned(), cluster_addr.to_owned(), csr_pem.to_owned());
         codec::encode(&JoinRequest { secret, node, name, cluster_addr, csr_pem })
     };
-    for (frame, describe_refusal) in [
+    for (frame, expected_text) in [
         (b"no frame of ours".to_vec(), "cannot decode"),
         (Vec::new(), "it is empty"),
         (join_request("Not A Name", "h:1", &good.csr_pem)?, "node.name"),
@@ -58,7 +58,7 @@ async fn invalid_join_requests_are_refused_with_the_reason() -> Result {
         (join_request("one", "", &good.csr_pem)?, "cluster.advertise"),
     ] {
         match say(&alone, &frame).await? {
-            JoinReply::Refused(why) => assert!(why.contains(describe_refusal), "{describe_refusal} in {why}"),
+            JoinReply::Refused(why) => assert!(why.contains(expected_text), "{expected_text} in {why}"),
             other => return Err(format!("{other:?}").into()),
         }
     }
