@@ -10,27 +10,28 @@ use std::thread;
 
 use init::wire::{FrameKind, Outcome, Run};
 
-use crate::files::Files;
+use crate::files::StepFiles;
 use crate::orders::Job;
-use crate::shared::{Limit, State};
+use crate::spool::OrderId;
+use crate::state::{Deadline, State};
 use crate::sys;
 
 /// Exit code, signal and outcome.
-pub type Ended = (Option<i32>, Option<i32>, Outcome);
+pub type ProcessExit = (Option<i32>, Option<i32>, Outcome);
 
 impl Job {
-    /// `of` is the order and its step. With `heed`, a cancel of the job ends the process.
+    /// With `cancellable`, a cancel of the job ends the process.
     pub fn process(
         &self,
-        of: (u32, u16),
+        id: OrderId,
         run: &Run,
-        files: Option<&Files>,
-        until: Option<Limit>,
-        heed: bool,
-    ) -> io::Result<Ended> {
+        files: Option<&StepFiles>,
+        until: Option<Deadline>,
+        cancellable: bool,
+    ) -> io::Result<ProcessExit> {
         // PowerShell requires this extension.
         let ending = if run.argv.first().is_some_and(|program| program == "pwsh") { ".ps1" } else { "" };
-        let script = self.control.join(format!("script-{}{ending}", of.0));
+        let script = self.control.join(format!("script-{}{ending}", id.number));
         std::fs::write(&script, &run.script)?;
         let mut command = command(run, &script, self.home);
         command.current_dir(Path::new(&self.plan.workspace).join(&run.cwd)).process_group(0);
@@ -46,11 +47,11 @@ impl Job {
             spawned
         };
         match spawned {
-            Ok(child) => self.supervise(of, child, until, heed),
+            Ok(child) => self.supervise(id, child, until, cancellable),
             Err(error) => {
                 let folder = Path::new(&self.plan.workspace).join(&run.cwd);
-                let words = format!("troupe: {}\n", unstarted(run, &command, &folder, &error));
-                self.spool.append_output(of.0, of.1, FrameKind::Stderr(words.into_bytes()))?;
+                let words = format!("troupe: {}\n", describe_spawn_error(run, &command, &folder, &error));
+                self.spool.append_output(id.number, id.step, FrameKind::Stderr(words.into_bytes()))?;
                 Ok((None, None, Outcome::Failed))
             }
         }
@@ -58,17 +59,17 @@ impl Job {
 
     fn supervise(
         &self,
-        of: (u32, u16),
+        id: OrderId,
         mut child: Child,
-        until: Option<Limit>,
-        heed: bool,
-    ) -> io::Result<Ended> {
-        let number = of.0;
+        until: Option<Deadline>,
+        cancellable: bool,
+    ) -> io::Result<ProcessExit> {
+        let number = id.number;
         if let Some(pipe) = child.stdout.take() {
-            self.pump(of, pipe, FrameKind::Stdout);
+            self.pump(id, pipe, FrameKind::Stdout);
         }
         if let Some(pipe) = child.stderr.take() {
-            self.pump(of, pipe, FrameKind::Stderr);
+            self.pump(id, pipe, FrameKind::Stderr);
         }
         let (pid, shared) = (child.id(), Arc::clone(&self.shared));
         thread::spawn(move || {
@@ -77,7 +78,7 @@ impl Job {
             shared.change(|s| s.exited.extend([number]));
         });
         let exited = |s: &State| s.exited.contains(&number);
-        let is_cancelled = |s: &State| heed && s.cancelled || s.unwanted.contains(&number);
+        let is_cancelled = |s: &State| cancellable && s.cancelled || s.to_cancel.contains(&number);
         self.shared.wait(until, |s| exited(s) || is_cancelled(s));
         let (ended, cancelled) = {
             let state = self.shared.lock();
@@ -104,13 +105,13 @@ impl Job {
         Ok((status.code(), status.signal(), outcome))
     }
 
-    fn pump(&self, of: (u32, u16), pipe: impl io::Read + Send + 'static, kind: fn(Vec<u8>) -> FrameKind) {
+    fn pump(&self, id: OrderId, pipe: impl io::Read + Send + 'static, kind: fn(Vec<u8>) -> FrameKind) {
         let (spool, shared) = (Arc::clone(&self.spool), Arc::clone(&self.shared));
         thread::spawn(move || {
-            if let Err(error) = spool.pump(of, pipe, kind) {
-                eprintln!("troupe-init: cannot copy the output of order {}: {error}", of.0);
+            if let Err(error) = spool.pump(id, pipe, kind) {
+                eprintln!("troupe-init: cannot copy the output of order {}: {error}", id.number);
             }
-            shared.change(|s| *s.drained.entry(of.0).or_default() += 1);
+            shared.change(|s| *s.drained.entry(id.number).or_default() += 1);
         });
     }
 }
@@ -120,7 +121,7 @@ impl Job {
 const MAX_TEXT_BYTES: usize = 128 * 1024;
 
 /// Explains why a process did not start, so that a person can fix it.
-fn unstarted(run: &Run, command: &Command, folder: &Path, error: &io::Error) -> String {
+fn describe_spawn_error(run: &Run, command: &Command, folder: &Path, error: &io::Error) -> String {
     let program = command.get_program().display();
     match error.kind() {
         io::ErrorKind::ArgumentListTooLong => {

@@ -10,26 +10,26 @@ use bollard::models::{
     ContainerCreateBody, EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, NetworkingConfig,
     ResourcesUlimits,
 };
-use domain::{AttemptId, Fence, NodeId, RepoId, Resources};
+use domain::{NodeId, RepoId, Resources};
 
 use super::super::beside::Volume;
 use super::super::options::{ContainerOptions, Health};
 use super::super::{BesideSpec, ContainerSpec, Error, Extras, Mount, Part};
-use super::{ATTEMPT, FENCE, NODE, PART, SLOT};
+use super::labels::container_labels;
 
 const CAPABILITIES: [&str; 5] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID"];
 const INIT: &str = "/troupe-init";
 
-pub(super) fn of_job(
+pub(super) fn job_container(
     spec: ContainerSpec,
     init: &Path,
     network: String,
 ) -> Result<ContainerCreateBody, Error> {
-    for (given, option) in [
+    for (explicit, option) in [
         (spec.extras.options.entrypoint.is_some(), "--entrypoint"),
         (spec.extras.options.workdir.is_some(), "--workdir"),
     ] {
-        if given {
+        if explicit {
             let why =
                 format!("{option} is only for services; a job's steps set their own command and directory");
             return Err(Error::NotAllowed { action: "create a container with these options", why });
@@ -47,7 +47,7 @@ pub(super) fn of_job(
         cmd: Some(vec!["run".into()]),
         working_dir: Some("/workspace".into()),
         env: Some(variables(spec.env.iter(), &spec.extras.options)),
-        labels: Some(labels(spec.node, (spec.attempt, spec.fence, spec.slot), &Part::Job)),
+        labels: Some(container_labels(spec.node, spec.attempt, spec.fence, spec.slot, &Part::Job)),
         host_config: Some(host(binds, spec.resources, spec.pids, &network)),
         ..Default::default()
     };
@@ -72,7 +72,7 @@ pub(super) fn beside(
         entrypoint: Some(vec![INIT.into()]),
         cmd: Some(guarded),
         env: Some(variables(spec.env.iter().map(|(name, value)| (name, value)), &spec.extras.options)),
-        labels: Some(labels(node, (spec.attempt, spec.fence, spec.slot), &spec.part)),
+        labels: Some(container_labels(node, spec.attempt, spec.fence, spec.slot, &spec.part)),
         // The guard forwards this signal.
         stop_signal: Some("SIGTERM".into()),
         host_config: Some(host(binds, spec.resources, spec.pids, &network)),
@@ -94,23 +94,8 @@ fn variables<'a>(
     env: impl Iterator<Item = (&'a String, &'a String)>,
     options: &'a ContainerOptions,
 ) -> Vec<String> {
-    let of_options = options.env.iter().map(|(name, value)| (name, value));
-    of_options.chain(env).map(|(name, value)| format!("{name}={value}")).collect()
-}
-
-pub(super) fn labels(
-    node: NodeId,
-    (attempt, fence, slot): (AttemptId, Fence, u16),
-    part: &Part,
-) -> HashMap<String, String> {
-    let labels = [
-        (NODE, node.to_string()),
-        (ATTEMPT, attempt.to_string()),
-        (FENCE, fence.to_string()),
-        (SLOT, slot.to_string()),
-        (PART, part.to_string()),
-    ];
-    labels.map(|(k, v)| (k.to_owned(), v)).into()
+    let from_options = options.env.iter().map(|(name, value)| (name, value));
+    from_options.chain(env).map(|(name, value)| format!("{name}={value}")).collect()
 }
 
 fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> HostConfig {
@@ -138,7 +123,7 @@ fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> H
 fn extend(
     body: &mut ContainerCreateBody,
     Extras { options, volumes, devices, cpu_weight_millis }: &Extras,
-    most: Resources,
+    max: Resources,
     node: NodeId,
 ) -> Result<(), Error> {
     body.hostname.clone_from(&options.hostname);
@@ -154,8 +139,8 @@ fn extend(
     let host = body.host_config.get_or_insert_default();
     super::devices::add(host, devices);
     // The engine's own 64 MiB are too few for browsers and databases. What is stored there counts as memory.
-    let half = (most.memory_mib > 128).then(|| u64::from(most.memory_mib) << 19);
-    host.shm_size = options.shm_bytes.or(half).map(whole);
+    let half = (max.memory_mib > 128).then(|| u64::from(max.memory_mib) << 19);
+    host.shm_size = options.shm_bytes.or(half).map(saturating_i64);
     // The engine's default is 1024, and its least weight 2.
     host.cpu_shares = cpu_weight_millis.map(|millis| (i64::from(millis) * 1024 / 1000).max(2));
     host.readonly_rootfs = options.read_only.then_some(true);
@@ -166,20 +151,20 @@ fn extend(
         hard: Some(*hard),
     };
     host.ulimits = (!options.ulimits.is_empty()).then(|| options.ulimits.iter().map(limit).collect());
-    let too_much = |option: &str, most: String| Error::NotAllowed {
+    let over_limit = |option: &str, max: String| Error::NotAllowed {
         action: "create a container with these options",
-        why: format!("{option} exceeds the limit of this container: {most}"),
+        why: format!("{option} exceeds the limit of this container: {max}"),
     };
     if let Some(memory) = options.memory {
-        let memory = whole(memory);
-        if most.memory_mib > 0 && memory > i64::from(most.memory_mib) << 20 {
-            return Err(too_much("--memory", format!("{} MiB", most.memory_mib)));
+        let memory = saturating_i64(memory);
+        if max.memory_mib > 0 && memory > i64::from(max.memory_mib) << 20 {
+            return Err(over_limit("--memory", format!("{} MiB", max.memory_mib)));
         }
         (host.memory, host.memory_swap) = (Some(memory), Some(memory));
     }
     if let Some(millis) = options.cpu_millis {
-        if most.cpu_millis > 0 && millis > most.cpu_millis {
-            return Err(too_much("--cpus", format!("{}m CPU", most.cpu_millis)));
+        if max.cpu_millis > 0 && millis > max.cpu_millis {
+            return Err(over_limit("--cpus", format!("{}m CPU", max.cpu_millis)));
         }
         host.nano_cpus = Some(i64::from(millis) * 1_000_000);
     }
@@ -230,7 +215,7 @@ fn health(health: &Health) -> Option<HealthConfig> {
     })
 }
 
-fn whole(bytes: u64) -> i64 {
+fn saturating_i64(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
