@@ -1,11 +1,12 @@
-//! The node: wiring, configuration, HTTP API, CLI and telemetry.
+//! The node: configuration, wiring, the HTTP listener, the command line and telemetry.
 //!
 //! It is a library only so that tests can use its parts. The binary is `troupe`.
 
 pub mod cli;
 pub mod config;
 mod http;
+mod logging;
 mod open_files;
 pub mod server;
 pub mod telemetry;
-pub mod tree;
+pub mod wiring;

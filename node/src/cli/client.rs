@@ -14,18 +14,18 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Failure, table, text};
+use super::{Failure, input, output};
 use api::{Code, Problem};
 
 const DEFAULT_ADDR: &str = "127.0.0.1:7070";
 /// Time limit for opening a connection.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest silence before a connection counts as broken. The server sends a comment on an idle stream every
 /// 15 seconds.
-const SILENCE: Duration = Duration::from_secs(45);
+const READ_TIMEOUT: Duration = Duration::from_secs(45);
 /// With several addresses, a node that is silent for this long is asked whether it is alive, and has as long to answer.
-const PROBE: Duration = Duration::from_secs(3);
-const FROZEN: &str = "it accepts connections but does not answer";
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const FROZEN_REASON: &str = "it accepts connections but does not answer";
 
 /// A client of the API. Uses one address until it cannot be reached, is frozen or has a full disk, then the next.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ pub struct Client {
     http: reqwest::Client,
     addrs: Arc<[String]>,
     /// Counts the changes of address; clones share it.
-    at: Arc<AtomicUsize>,
+    addr_index: Arc<AtomicUsize>,
     token: Arc<str>,
 }
 
@@ -46,40 +46,40 @@ impl Client {
 
     /// Like [`Client::new`], but trusts the certificate authorities in a PEM file instead of the system's.
     pub fn with_ca(addrs: &[String], token: &str, ca: Option<&Path>) -> Result<Self, Failure> {
-        // Whoever names a certificate authority does not expect the token to travel unencrypted.
+        // A user who names a certificate authority expects the token to be encrypted.
         let scheme = if ca.is_some() { "https" } else { "http" };
-        let given = addrs.iter().map(|addr| addr.trim()).filter(|addr| !addr.is_empty());
-        let mut addrs = given.map(|addr| base(addr, scheme)).collect::<Result<Vec<_>, _>>()?;
+        let named = addrs.iter().map(|addr| addr.trim()).filter(|addr| !addr.is_empty());
+        let mut addrs = named.map(|addr| base_url(addr, scheme)).collect::<Result<Vec<_>, _>>()?;
         if addrs.is_empty() {
-            addrs.push(base(DEFAULT_ADDR, scheme)?);
+            addrs.push(base_url(DEFAULT_ADDR, scheme)?);
         }
         let token = token.trim();
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Failure::TokenText);
+            return Err(Failure::InvalidToken);
         }
         // An error means that a provider is already installed, which is just as good.
         drop(rustls::crypto::ring::default_provider().install_default());
-        let builder = reqwest::Client::builder().connect_timeout(CONNECT).read_timeout(SILENCE);
+        let builder = reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
         let http = match ca {
             Some(path) => {
                 trust_only(builder, path).map_err(|why| Failure::CaCert { path: path.to_owned(), why })?
             }
             None => builder.build()?,
         };
-        Ok(Self { http, addrs: addrs.into(), at: Arc::default(), token: token.into() })
+        Ok(Self { http, addrs: addrs.into(), addr_index: Arc::default(), token: token.into() })
     }
 
     /// Returns a client for a single address, number `index` modulo their count.
     #[must_use]
-    pub fn only(&self, index: usize) -> Self {
+    pub fn pinned_to(&self, index: usize) -> Self {
         let addr = self.addrs[index % self.addrs.len()].clone();
-        Self { addrs: Arc::new([addr]), at: Arc::default(), ..self.clone() }
+        Self { addrs: Arc::new([addr]), addr_index: Arc::default(), ..self.clone() }
     }
 
-    /// Returns a client that keeps to the present address.
+    /// Returns a client that uses only the current address.
     #[must_use]
-    pub fn only_present(&self) -> Self {
-        self.only(self.at.load(Ordering::Relaxed))
+    pub fn pinned_to_current(&self) -> Self {
+        self.pinned_to(self.addr_index.load(Ordering::Relaxed))
     }
 
     #[must_use]
@@ -96,12 +96,12 @@ impl Client {
     /// Returns the address for the next request.
     #[must_use]
     pub fn addr(&self) -> &str {
-        &self.addrs[self.at.load(Ordering::Relaxed) % self.addrs.len()]
+        &self.addrs[self.addr_index.load(Ordering::Relaxed) % self.addrs.len()]
     }
 
     /// Switches to the next address.
     pub fn use_next_addr(&self) {
-        self.at.fetch_add(1, Ordering::Relaxed);
+        self.addr_index.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Sends a request that `with` completes. An error from the API becomes a [`Failure::Problem`]. Tries the
@@ -112,8 +112,8 @@ impl Client {
         path: &str,
         with: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Response, Failure> {
-        let again = method == Method::GET;
-        self.accepted(self.ask(again, method, path, with).await?).await
+        let is_repeatable = method == Method::GET;
+        self.check_status(self.send_with_failover(is_repeatable, method, path, with).await?).await
     }
 
     /// Like [`Client::send`], for a POST with an idempotency key. It is safe to send again.
@@ -123,7 +123,7 @@ impl Client {
         key: &str,
         with: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Response, Failure> {
-        self.accepted(self.try_once(path, key, with).await?).await
+        self.check_status(self.try_once(path, key, with).await?).await
     }
 
     /// Sends a POST with a JSON body and a new idempotency key, and returns the JSON answer.
@@ -140,12 +140,15 @@ impl Client {
         key: &str,
         with: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Response, Failure> {
-        self.ask(true, Method::POST, path, |request| with(request).header("idempotency-key", key)).await
+        self.send_with_failover(true, Method::POST, path, |request| {
+            with(request).header("idempotency-key", key)
+        })
+        .await
     }
 
-    async fn ask(
+    async fn send_with_failover(
         &self,
-        again: bool,
+        is_repeatable: bool,
         method: Method,
         path: &str,
         with: impl Fn(RequestBuilder) -> RequestBuilder,
@@ -153,9 +156,9 @@ impl Client {
         // Refuse dot segments: the URL library resolves them, so the request would go to another path.
         let names = path.split('?').next().unwrap_or_default().split('/');
         if let Some(dots) = names.into_iter().find(|name| matches!(*name, "." | "..")) {
-            return Err(Failure::Name { found: dots.to_owned() });
+            return Err(Failure::InvalidName { found: dots.to_owned() });
         }
-        let (mut tried, mut full) = (Vec::new(), None);
+        let (mut tried, mut disk_full) = (Vec::new(), None);
         loop {
             let addr = self.addr().to_owned();
             let mut request = self.http.request(method.clone(), format!("{addr}{path}"));
@@ -164,19 +167,21 @@ impl Client {
             }
             let is_last = tried.len() + 1 == self.addrs.len();
             // Once a frozen node has the request, nobody knows whether it will carry it out.
-            let why = if !again && !is_last && self.is_frozen(&addr).await {
-                FROZEN.to_owned()
+            let why = if !is_repeatable && !is_last && self.is_frozen(&addr).await {
+                FROZEN_REASON.to_owned()
             } else {
                 match self.unless_frozen(with(request).send()).await {
                     Some(Ok(response)) if response.status() == StatusCode::INSUFFICIENT_STORAGE => {
-                        full = Some(response);
+                        disk_full = Some(response);
                         "its disk is full".to_owned()
                     }
                     Some(Ok(response)) => return Ok(response),
-                    Some(Err(error)) if error.is_connect() => innermost(&error),
+                    Some(Err(error)) if error.is_connect() => root_cause(&error),
                     failed => {
-                        let why = failed.and_then(Result::err).map_or(FROZEN.to_owned(), |it| innermost(&it));
-                        if !again {
+                        let why = failed
+                            .and_then(Result::err)
+                            .map_or(FROZEN_REASON.to_owned(), |it| root_cause(&it));
+                        if !is_repeatable {
                             return Err(Failure::Unanswered { addr, why });
                         }
                         why
@@ -185,13 +190,13 @@ impl Client {
             };
             tried.push(format!("{addr} ({why})"));
             if is_last {
-                return full.ok_or_else(|| Failure::Unreachable { tried: tried.join(", ") });
+                return disk_full.ok_or_else(|| Failure::Unreachable { tried: tried.join(", ") });
             }
             self.use_next_addr();
         }
     }
 
-    /// Waits for something from the present address. None if its node is frozen and there is another one to try.
+    /// Waits for something from the current address. None if its node is frozen and there is another one to try.
     async fn unless_frozen<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
         if self.addrs.len() == 1 {
             return Some(answer.await);
@@ -199,7 +204,7 @@ impl Client {
         let addr = self.addr();
         let frozen = async {
             loop {
-                tokio::time::sleep(PROBE).await;
+                tokio::time::sleep(PROBE_TIMEOUT).await;
                 if self.is_frozen(addr).await {
                     return;
                 }
@@ -212,24 +217,25 @@ impl Client {
     }
 
     async fn is_frozen(&self, addr: &str) -> bool {
-        let probe = self.http.get(format!("{addr}/healthz")).timeout(PROBE);
+        let probe = self.http.get(format!("{addr}/healthz")).timeout(PROBE_TIMEOUT);
         probe.send().await.is_err_and(|error| error.is_timeout())
     }
 
-    /// Returns the next bytes of an answer from the present address, or None at its end.
+    /// Returns the next bytes of an answer from the current address, or None at its end.
     pub async fn next_bytes(
         &self,
         body: &mut (impl Stream<Item = reqwest::Result<Bytes>> + Unpin),
     ) -> Result<Option<Bytes>, Failure> {
-        let frozen = || Failure::Broken { addr: self.addr().to_owned(), why: FROZEN.to_owned() };
+        let frozen =
+            || Failure::ConnectionBroken { addr: self.addr().to_owned(), why: FROZEN_REASON.to_owned() };
         self.unless_frozen(body.next())
             .await
             .ok_or_else(frozen)?
             .transpose()
-            .map_err(|error| self.broken(&error))
+            .map_err(|error| self.broken_connection(&error))
     }
 
-    async fn accepted(&self, response: Response) -> Result<Response, Failure> {
+    async fn check_status(&self, response: Response) -> Result<Response, Failure> {
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -239,7 +245,7 @@ impl Client {
                 Err(Failure::NoToken)
             }
             Ok(problem) => Err(problem.into()),
-            Err(_) => Err(self.bad(format!("status {status} without a description of the problem"))),
+            Err(_) => Err(self.bad_answer(format!("status {status} without a description of the problem"))),
         }
     }
 
@@ -254,51 +260,51 @@ impl Client {
 
     /// Reads a response as JSON.
     pub async fn read<T: DeserializeOwned>(&self, response: Response) -> Result<T, Failure> {
-        let bytes = response.bytes().await.map_err(|error| self.broken(&error))?;
-        serde_json::from_slice(&bytes).map_err(|error| self.bad(error.to_string()))
+        let bytes = response.bytes().await.map_err(|error| self.broken_connection(&error))?;
+        serde_json::from_slice(&bytes).map_err(|error| self.bad_answer(error.to_string()))
     }
 
     /// Converts a JSON answer to its type.
     pub fn take<T: DeserializeOwned>(&self, answer: Value) -> Result<T, Failure> {
-        serde_json::from_value(answer).map_err(|error| self.bad(error.to_string()))
+        serde_json::from_value(answer).map_err(|error| self.bad_answer(error.to_string()))
     }
 
     /// Parses an id from an answer.
-    pub fn id<T: FromStr<Err = ParseIdError>>(&self, text: &str) -> Result<T, Failure> {
-        text.parse().map_err(|error: ParseIdError| self.bad(error.to_string()))
+    pub fn parse_id<T: FromStr<Err = ParseIdError>>(&self, text: &str) -> Result<T, Failure> {
+        text.parse().map_err(|error: ParseIdError| self.bad_answer(error.to_string()))
     }
 
     /// Prints the result of a change: the answer as JSON, or a sentence.
     pub fn print_result(&self, answer: &Value, words: &str, json: bool) -> Result<(), Failure> {
-        if json { table::pretty(answer) } else { table::print(words) }
+        if json { output::print_json(answer) } else { output::print(words) }
     }
 
-    /// Makes a [`Failure::BadAnswer`] for the present address.
+    /// Makes a [`Failure::BadAnswer`] for the current address.
     #[must_use]
-    pub fn bad(&self, why: String) -> Failure {
+    pub fn bad_answer(&self, why: String) -> Failure {
         Failure::BadAnswer { addr: self.addr().to_owned(), why }
     }
 
-    /// Makes a [`Failure::Broken`] for the present address.
+    /// Makes a [`Failure::ConnectionBroken`] for the current address.
     #[must_use]
-    pub fn broken(&self, error: &reqwest::Error) -> Failure {
-        Failure::Broken { addr: self.addr().to_owned(), why: innermost(error) }
+    pub fn broken_connection(&self, error: &reqwest::Error) -> Failure {
+        Failure::ConnectionBroken { addr: self.addr().to_owned(), why: root_cause(error) }
     }
 }
 
 fn trust_only(builder: reqwest::ClientBuilder, ca: &Path) -> Result<reqwest::Client, String> {
-    let pem = text::decoded(&std::fs::read(ca).map_err(|error| error.to_string())?)?;
-    let certificates = Certificate::from_pem_bundle(pem.as_bytes()).map_err(|error| innermost(&error))?;
+    let pem = input::decode_text(&std::fs::read(ca).map_err(|error| error.to_string())?)?;
+    let certificates = Certificate::from_pem_bundle(pem.as_bytes()).map_err(|error| root_cause(&error))?;
     if certificates.is_empty() {
         return Err("it has no certificate in PEM format".to_owned());
     }
-    builder.tls_certs_only(certificates).build().map_err(|error| innermost(&error))
+    builder.tls_certs_only(certificates).build().map_err(|error| root_cause(&error))
 }
 
 /// Returns the base URL of an address. `scheme` is for an address without one.
-fn base(addr: &str, scheme: &str) -> Result<String, Failure> {
+fn base_url(addr: &str, scheme: &str) -> Result<String, Failure> {
     let whole = if addr.contains("://") { addr.to_owned() } else { format!("{scheme}://{addr}") };
-    let bad = |why: String| Failure::Address { addr: addr.to_owned(), why };
+    let bad = |why: String| Failure::InvalidAddress { addr: addr.to_owned(), why };
     let url = url::Url::parse(&whole).map_err(|error| bad(error.to_string()))?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err(bad(format!("the scheme must be http or https, not {}", url.scheme())));
@@ -310,7 +316,7 @@ fn base(addr: &str, scheme: &str) -> Result<String, Failure> {
 }
 
 /// Returns the innermost cause. The library's own message does not tell "refused" from "timed out".
-fn innermost(error: &reqwest::Error) -> String {
+fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {
         cause = source;
@@ -345,9 +351,9 @@ mod tests {
         assert_eq!(client(&["a:7070", " https://b/x/ "]).unwrap(), ["http://a:7070", "https://b/x"]);
         assert_eq!(client(&[""]).unwrap(), ["http://127.0.0.1:7070"]);
         for bad in ["ftp://a", "http://", "http://a:99999", "a b", "http://a/?x=1"] {
-            assert!(matches!(client(&[bad]), Err(Failure::Address { .. })), "{bad}");
+            assert!(matches!(client(&[bad]), Err(Failure::InvalidAddress { .. })), "{bad}");
         }
-        assert!(matches!(Client::new(&[], "two\nlines"), Err(Failure::TokenText)));
+        assert!(matches!(Client::new(&[], "two\nlines"), Err(Failure::InvalidToken)));
     }
 
     #[tokio::test]
@@ -356,7 +362,7 @@ mod tests {
         for name in ["..", "."] {
             let path = format!("/v1/repos/app/variables/{}", escaped(name));
             let failure = client.call(Method::DELETE, &path, &serde_json::json!({})).await.unwrap_err();
-            assert!(matches!(failure, Failure::Name { .. }), "{failure}");
+            assert!(matches!(failure, Failure::InvalidName { .. }), "{failure}");
         }
     }
 }

@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use common::duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::client::escaped;
 use super::failure::REFUSED;
-use super::pages::Show;
-use super::{Client, Failure, backup, lost_output, recover, removing, reseed, restore, storage, table};
+use super::pagination::ListFormat;
+use super::{
+    Client, Failure, backup, confirm_removal, lost_output, output, recover, reseed, restore, storage, table,
+};
 use api::dto::{Leads, MemberRemoved, MemberView};
 
 #[derive(Debug, Subcommand)]
@@ -58,24 +61,23 @@ pub enum Command {
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Members => {
             let list: Value = client.get("/v1/cluster/members").await?;
             let columns = ["name", "id", "role", "heard", "behind", "address"];
-            Show { noun: "members", columns: &columns, row: &row }.list(client, list, json)?;
+            ListFormat { noun: "members", columns: &columns, row: &row }.list(client, list, json)?;
         }
         Command::Remove { member, dry_run: true } => {
             let answer: Value = client.get(&storage::path_of_node(&member)).await?;
-            let words = match storage::only_there(&client.take(answer.clone())?) {
-                Some(only) => removing::would_lose(&member, &only),
+            let words = match storage::describe_sole_copies(&client.take(answer.clone())?) {
+                Some(only) => confirm_removal::describe_loss(&member, &only),
                 None => format!("removing {member} would lose no log, artifact or cache"),
             };
             client.print_result(&answer, &words, json)?;
         }
         Command::Remove { member, dry_run: false } => {
-            if !json && !removing::is_member_wanted(client, &member).await? {
+            if !json && !confirm_removal::confirm_member(client, &member).await? {
                 return Ok(REFUSED);
             }
             let path = format!("/v1/cluster/members/{}", escaped(&member));
@@ -86,8 +88,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 removed.name, removed.removed
             );
             client.print_result(&answer, &words, json)?;
-            if let Some(only) = storage::only_there(&removed.storage) {
-                table::say(&format!("{} had the only copy of {only}", removed.name));
+            if let Some(only) = storage::describe_sole_copies(&removed.storage) {
+                output::notice(&format!("{} had the only copy of {only}", removed.name));
             }
         }
         Command::TransferLeader { to } => {
@@ -109,7 +111,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 fn row(member: MemberView) -> Vec<String> {
     let role = member.role.as_str();
     let role = if member.leaving { format!("{role}, leaving") } else { role.to_owned() };
-    let heard = member.silent_ms.map(|silent| format!("{} ago", table::duration(silent)));
+    let heard = member.silent_ms.map(|silent| format!("{} ago", duration::format(silent)));
     let behind = member.behind.map(|behind| behind.to_string());
     vec![
         member.name,

@@ -5,8 +5,8 @@ use domain::{DeliveryId, RepoName};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::pages::{self, Limit, Show};
-use super::{Client, Failure, table};
+use super::pagination::{self, Limit, ListFormat};
+use super::{Client, Failure, output, table, times};
 use api::dto::DeliveryView;
 
 #[derive(Debug, clap::Args)]
@@ -42,7 +42,6 @@ enum Command {
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     match (args.id, args.command) {
         (Some(id), None) | (None, Some(Command::Show { id })) => show(client, id, json).await?,
@@ -68,7 +67,7 @@ async fn list(
     limit: Limit,
     json: bool,
 ) -> Result<(), Failure> {
-    let list = pages::fetch(client, "/v1/deliveries", filters, limit).await?;
+    let list = pagination::fetch(client, "/v1/deliveries", filters, limit).await?;
     let columns = ["delivery", "repo", "event", "ref", "state", "tries", "runs", "age", "reason"];
     let row = |one: DeliveryView| {
         vec![
@@ -79,24 +78,24 @@ async fn list(
             one.state,
             one.tries.to_string(),
             one.runs.len().to_string(),
-            table::age(Some(one.accepted_at)),
+            times::age(Some(one.accepted_at)),
             table::or_dash(Some(&table::one_line(&one.reason))),
         ]
     };
-    Show { noun: "deliveries", columns: &columns, row: &row }.list(client, list, json)
+    ListFormat { noun: "deliveries", columns: &columns, row: &row }.list(client, list, json)
 }
 
 async fn show(client: &Client, id: DeliveryId, json: bool) -> Result<(), Failure> {
     let answer: Value = client.get(&format!("/v1/deliveries/{id}")).await?;
     if json {
-        table::pretty(&answer)?;
+        output::print_json(&answer)?;
         return Ok(());
     }
     let delivery: DeliveryView = client.take(answer)?;
-    table::fields(&[
+    table::print_fields(&[
         ("delivery", delivery.id),
         ("state", delivery.state),
-        ("age", table::age(Some(delivery.accepted_at))),
+        ("age", times::age(Some(delivery.accepted_at))),
         ("tries", delivery.tries.to_string()),
         ("reason", delivery.reason),
         ("runs", delivery.runs.join("\n")),

@@ -1,13 +1,14 @@
 //! `troupe environment`.
 
 use clap::Subcommand;
+use common::duration;
 use domain::RepoName;
 use reqwest::Method;
 use serde_json::json;
 
 use super::client::escaped;
 use super::repos::at;
-use super::{Client, Failure, span, table};
+use super::{Client, Failure, output, table};
 use api::dto::{EnvironmentView, PutEnvironment};
 use api::page::Page;
 
@@ -35,7 +36,7 @@ pub enum Command {
         #[arg(long, conflicts_with = "refs")]
         any_ref: bool,
         /// Hold its jobs for this long, such as 30m or 2h; 0 for no timer.
-        #[arg(long, value_name = "TIME", value_parser = span::short_seconds)]
+        #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u32>)]
         wait: Option<u32>,
     },
     /// List a repository's environments.
@@ -52,7 +53,6 @@ pub enum Command {
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Set { repo, name, approval, no_approval, prevent_self_review, refs, any_ref, wait } => {
@@ -62,7 +62,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let wanted = PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait };
             let answer = client.call(Method::PUT, &path(&repo, &name), &wanted).await?;
             let all: Page<EnvironmentView> = client.get(&format!("{}/environments", at(&repo))).await?;
-            let rules = all.items.iter().find(|one| one.name == name).map(rules).unwrap_or_default();
+            let rules = all.items.iter().find(|one| one.name == name).map(describe_rules).unwrap_or_default();
             client.print_result(
                 &answer,
                 &format!("jobs for the environment {name} of {repo} {rules}"),
@@ -72,7 +72,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::List { repo } => {
             let answer: serde_json::Value = client.get(&format!("{}/environments", at(&repo))).await?;
             if json {
-                table::pretty(&answer)?;
+                output::print_json(&answer)?;
                 return Ok(0);
             }
             let Page { items, .. }: Page<EnvironmentView> = client.take(answer)?;
@@ -82,10 +82,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                     one.name.clone(),
                     one.approval_in_words().to_owned(),
                     refs,
-                    table::or_dash(wait(&one).as_deref()),
+                    table::or_dash(wait_timer(&one).as_deref()),
                 ]
             };
-            table::table(&["name", "approval", "refs", "wait"], items.into_iter().map(row))?;
+            table::print(&["name", "approval", "refs", "wait"], items.into_iter().map(row))?;
         }
         Command::Remove { repo, name } => {
             let answer = client.call(Method::DELETE, &path(&repo, &name), &json!({})).await?;
@@ -95,19 +95,18 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-fn wait(environment: &EnvironmentView) -> Option<String> {
-    (environment.wait_seconds > 0)
-        .then(|| common::duration::format(u64::from(environment.wait_seconds) * 1000))
+fn wait_timer(environment: &EnvironmentView) -> Option<String> {
+    (environment.wait_seconds > 0).then(|| duration::format(u64::from(environment.wait_seconds) * 1000))
 }
 
-/// Continues a sentence about its jobs.
-fn rules(environment: &EnvironmentView) -> String {
+/// Returns the end of a sentence that begins with "jobs for the environment".
+fn describe_rules(environment: &EnvironmentView) -> String {
     let approval = match (environment.approval, environment.prevent_self_review) {
         (true, true) => "wait for approval by somebody else",
         (true, false) => "wait for approval",
         (false, _) => "need no approval",
     };
-    let timer = wait(environment).map(|time| format!(", and wait for {time}")).unwrap_or_default();
+    let timer = wait_timer(environment).map(|time| format!(", and wait for {time}")).unwrap_or_default();
     let refs =
         if environment.refs.is_empty() { "any ref".to_owned() } else { domain::full_refs(&environment.refs) };
     format!("{approval}{timer}; they can come from {refs}")

@@ -2,20 +2,19 @@
 
 use serde_json::Value;
 
-use super::{Client, Failure, table};
+use super::{Client, Failure, output, table};
 use api::Code;
 use api::dto::{FindingView, HealthView};
 
 const PATH: &str = "/v1/health";
 
-/// Returns the exit code.
 pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
     let answer: Value = client.get(PATH).await?;
     let health: HealthView = client.take(answer.clone())?;
     if json {
-        table::pretty(&answer)?;
+        output::print_json(&answer)?;
     } else {
-        table::print(&format!("{}.", health.summary))?;
+        output::print(&format!("{}.", health.summary))?;
         print_findings(health.findings.iter())?;
     }
     Ok(u8::from(!health.well))
@@ -31,10 +30,10 @@ pub async fn print_problems(client: &Client) -> Result<(), Failure> {
 
 fn print_findings<'a>(findings: impl Iterator<Item = &'a FindingView>) -> Result<(), Failure> {
     for FindingView { check, severity, problem, advice, .. } in findings {
-        table::print("")?;
+        output::print("")?;
         // It may quote a program, such as git.
-        table::print(&format!("{severity} ({check}): {}", table::one_line(problem)))?;
-        table::print(&format!("  to do: {advice}"))?;
+        output::print(&format!("{severity} ({check}): {}", table::one_line(problem)))?;
+        output::print(&format!("  to do: {advice}"))?;
     }
     Ok(())
 }

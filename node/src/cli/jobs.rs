@@ -2,17 +2,17 @@
 
 use reqwest::Method;
 
-use super::nodes::Names;
-use super::pages::{self, Limit, Show};
+use super::nodes::NodeNames;
+use super::pagination::{self, Limit, ListFormat};
 use super::resolve::TargetArgs;
-use super::target::{Target, standing};
-use super::{Client, Failure, runs, table};
+use super::target::{Target, job_status};
+use super::{Client, Failure, run_view, table, times};
 use api::dto::JobView;
 
 pub const COLUMNS: [&str; 7] = ["id", "key", "state", "node", "attempts", "took", "reason"];
 
 #[derive(Debug, clap::Args)]
-pub struct List {
+pub struct ListArgs {
     /// List only jobs in this state: waiting, deciding, queued, held, placed, running, open or finished.
     #[arg(long)]
     state: Option<String>,
@@ -28,7 +28,6 @@ pub enum Command {
     Reject(TargetArgs),
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, Failure> {
     let (target, what, done) = match command {
         Command::Approve(target) => (target, "approve", "is approved"),
@@ -36,32 +35,32 @@ pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, F
     };
     let id = match target.resolve(client).await?.0 {
         Target::Job(id) => id,
-        run => run.job(&runs::fetch(client, run.run()).await?)?.0,
+        run => run.job(&run_view::fetch(client, run.run()).await?)?.0,
     };
     let answer = client.call(Method::POST, &format!("/v1/jobs/{id}/{what}"), &serde_json::json!({})).await?;
     client.print_result(&answer, &format!("job {id} {done}"), json)?;
     Ok(0)
 }
 
-pub async fn list(client: &Client, what: &List, json: bool) -> Result<u8, Failure> {
+pub async fn list(client: &Client, what: &ListArgs, json: bool) -> Result<u8, Failure> {
     let filters = [("state", what.state.as_deref())];
-    let list = pages::fetch(client, "/v1/jobs", &filters, what.limit).await?;
-    let names = if json { Names::default() } else { Names::fetch(client).await? };
+    let list = pagination::fetch(client, "/v1/jobs", &filters, what.limit).await?;
+    let names = if json { NodeNames::default() } else { NodeNames::fetch(client).await? };
     let row = |job: JobView| row(&job, &names);
-    Show { noun: "jobs", columns: &COLUMNS, row: &row }.list(client, list, json)?;
+    ListFormat { noun: "jobs", columns: &COLUMNS, row: &row }.list(client, list, json)?;
     Ok(0)
 }
 
 /// Returns a job's cells for [`COLUMNS`].
 #[must_use]
-pub fn row(job: &JobView, names: &Names) -> Vec<String> {
+pub fn row(job: &JobView, names: &NodeNames) -> Vec<String> {
     vec![
         job.id.clone(),
         job.key.clone(),
         state(job),
-        names.of(node(job)).to_owned(),
+        names.display(node(job)).to_owned(),
         job.attempts.to_string(),
-        table::took(job.started_at.filter(|_| node(job).is_some()), job.finished_at),
+        times::elapsed(job.started_at.filter(|_| node(job).is_some()), job.finished_at),
         table::or_dash(reason(job).as_deref()),
     ]
 }
@@ -70,7 +69,7 @@ pub fn row(job: &JobView, names: &Names) -> Vec<String> {
 #[must_use]
 pub fn state(job: &JobView) -> String {
     let cancelling = job.cancel_requested && job.outcome.is_none();
-    format!("{}{}", standing(job), if cancelling { ", cancelling" } else { "" })
+    format!("{}{}", job_status(job), if cancelling { ", cancelling" } else { "" })
 }
 
 /// Returns the node that has the job or had it at the end. A job that waits again is on no node.

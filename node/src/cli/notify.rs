@@ -7,15 +7,14 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::client::escaped;
-use super::pages::Show;
-use super::secrets::value_in;
-use super::{Client, Failure, table};
+use super::pagination::ListFormat;
+use super::{Client, Failure, input, output, table, times};
 use api::dto::{NotifyOn, PutRule, RulePut, RuleTested, RuleView};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Add a rule or replace it; prints the secret that signs its webhooks, if one is created.
-    Add(Box<Add>),
+    Add(Box<AddArgs>),
     /// List rules, with their waiting messages and last errors.
     List,
     /// Remove a rule and its waiting messages.
@@ -32,7 +31,7 @@ pub enum Command {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("receiver").required(true))]
-pub struct Add {
+pub struct AddArgs {
     /// Name of the rule: letters, digits, . _ and -.
     name: String,
     /// Send webhooks to this URL.
@@ -54,11 +53,10 @@ pub struct Add {
     #[arg(long)]
     pull_requests: bool,
     /// Report only a failure, or only a recovery [default: failure,recovery].
-    #[arg(long, value_name = "WHEN", value_delimiter = ',', value_parser = parse_occasion)]
+    #[arg(long, value_name = "WHEN", value_delimiter = ',', value_parser = parse_trigger)]
     on: Option<Vec<NotifyOn>>,
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Add(rule) => add(client, *rule, json).await?,
@@ -66,7 +64,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let rules: Value = client.get("/v1/notifications").await?;
             let columns =
                 ["name", "to", "on", "repos", "branches", "pending", "dropped", "last sent", "last error"];
-            Show { noun: "notification rules", columns: &columns, row: &row }.list(client, rules, json)?;
+            ListFormat { noun: "notification rules", columns: &columns, row: &row }
+                .list(client, rules, json)?;
         }
         Command::Remove { name } => {
             let answer = client.call(Method::DELETE, &path(&name), &json!({})).await?;
@@ -83,7 +82,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-async fn add(client: &Client, rule: Add, json: bool) -> Result<(), Failure> {
+async fn add(client: &Client, rule: AddArgs, json: bool) -> Result<(), Failure> {
     let trimmed = |items: &[String]| items.iter().map(|item| item.trim().to_owned()).collect();
     let body = PutRule {
         repos: trimmed(&rule.repo),
@@ -91,49 +90,49 @@ async fn add(client: &Client, rule: Add, json: bool) -> Result<(), Failure> {
         pull_requests: rule.pull_requests,
         on: rule.on,
         url: rule.webhook,
-        secret: rule.secret_file.as_deref().map(value_in).transpose()?,
+        secret: rule.secret_file.as_deref().map(input::read_secret_file).transpose()?,
         mail: rule.mail,
     };
     let answer = client.call(Method::PUT, &path(&rule.name), &body).await?;
     if json {
-        return table::pretty(&answer);
+        return output::print_json(&answer);
     }
     let RulePut { name, existed, secret } = client.take(answer)?;
     let done = if existed { "replaced" } else { "added" };
-    table::say(&format!("rule {name} is {done}; to try it: troupe notify test {name}"));
+    output::notice(&format!("rule {name} is {done}; to try it: troupe notify test {name}"));
     if let Some(secret) = secret {
-        table::say("the secret that signs its webhooks is shown only now");
-        table::print(&secret)?;
+        output::notice("the secret that signs its webhooks is shown only now");
+        output::print(&secret)?;
     }
     Ok(())
 }
 
 fn row(rule: RuleView) -> Vec<String> {
     let or_all = |items: &[String]| if items.is_empty() { "all".to_owned() } else { items.join(",") };
-    let error = rule.last_error.map(|why| format!("{}: {why}", table::when(rule.last_error_at)));
+    let error = rule.last_error.map(|why| format!("{}: {why}", times::relative(rule.last_error_at)));
     vec![
         rule.name,
         rule.server.unwrap_or_else(|| rule.mail.join(",")),
-        rule.on.into_iter().map(occasion).collect::<Vec<_>>().join(","),
+        rule.on.into_iter().map(trigger_name).collect::<Vec<_>>().join(","),
         or_all(&rule.repos),
         or_all(&rule.branches) + if rule.pull_requests { " and pull requests" } else { "" },
         rule.pending.to_string(),
         rule.dropped.to_string(),
-        table::when(rule.last_sent_at),
+        times::relative(rule.last_sent_at),
         table::or_dash(error.as_deref()),
     ]
 }
 
-fn occasion(on: NotifyOn) -> &'static str {
+fn trigger_name(on: NotifyOn) -> &'static str {
     match on {
         NotifyOn::Failure => "failure",
         NotifyOn::Recovery => "recovery",
     }
 }
 
-fn parse_occasion(text: &str) -> Result<NotifyOn, &'static str> {
+fn parse_trigger(text: &str) -> Result<NotifyOn, &'static str> {
     let mut all = [NotifyOn::Failure, NotifyOn::Recovery].into_iter();
-    all.find(|on| occasion(*on).eq_ignore_ascii_case(text.trim())).ok_or("expected failure or recovery")
+    all.find(|on| trigger_name(*on).eq_ignore_ascii_case(text.trim())).ok_or("expected failure or recovery")
 }
 
 fn path(name: &str) -> String {

@@ -9,15 +9,14 @@ use serde_json::json;
 
 use super::client::escaped;
 use super::failure::REFUSED;
-use super::pages::{self, Limit, Show};
-use super::secrets::value_in;
-use super::{Client, Failure, removing, table};
+use super::pagination::{self, Limit, ListFormat};
+use super::{Client, Failure, confirm_removal, input, output, table, times};
 use api::dto::{PutRepo, PutStatuses, RepoPut, RepoView};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Add a repository or change it; secrets that are omitted stay as they are.
-    Add(Box<Add>),
+    Add(Box<AddArgs>),
     /// Show a repository's settings.
     Show {
         /// Name of the repository.
@@ -40,7 +39,7 @@ pub enum Command {
 }
 
 #[derive(Debug, Args)]
-pub struct Add {
+pub struct AddArgs {
     /// Name of the repository: letters, digits, . _ and -, in parts separated by /.
     name: RepoName,
     /// URL to clone it from: https, http, ssh or git.
@@ -130,22 +129,22 @@ pub struct Add {
     job_statuses: Option<bool>,
 }
 
-impl Add {
+impl AddArgs {
     fn body(self) -> Result<PutRepo, Failure> {
-        let file = |path: &Option<PathBuf>| path.as_deref().map(value_in).transpose();
+        let file = |path: &Option<PathBuf>| path.as_deref().map(input::read_secret_file).transpose();
         let statuses = match (self.status_api, self.status_forge) {
             (Some(api_url), Some(forge)) => {
                 Some(Some(PutStatuses { forge, api_url, token: file(&self.status_token_file)? }))
             }
             _ => self.no_status.then_some(None),
         };
-        let gone = self.anonymous.then_some(None);
+        let cleared = self.anonymous.then_some(None);
         Ok(PutRepo {
             clone_url: self.clone_url,
             webhook_secret: self.secret,
             labels: (self.no_label || !self.label.is_empty()).then_some(self.label),
-            token: file(&self.token_file)?.map(Some).or(gone.clone()),
-            ssh_key: file(&self.ssh_key_file)?.map(Some).or(gone),
+            token: file(&self.token_file)?.map(Some).or(cleared.clone()),
+            ssh_key: file(&self.ssh_key_file)?.map(Some).or(cleared),
             statuses,
             approve_forks: self.approve_forks,
             docker: self.docker,
@@ -166,13 +165,15 @@ impl Add {
     }
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Add(add) => {
             let name = add.name.clone();
             let body = add.body()?;
-            if !body.renamed && !json && !removing::is_url_wanted(client, &name, &body.clone_url).await? {
+            if !body.renamed
+                && !json
+                && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await?
+            {
                 return Ok(REFUSED);
             }
             let answer = client.call(Method::PUT, &at(&name), &body).await?;
@@ -181,37 +182,39 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             client.print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;
             let RepoPut { dropped_secrets, replaced, .. } = client.take(answer)?;
             if replaced {
-                table::say(
+                output::notice(
                     "the new URL leads to another repository, which starts without the old one's variables, \
                      caches, runs and rights; --renamed would have kept them",
                 );
             }
             let lists = [&body.protected_refs, &body.submodules, &body.shares_actions_with];
             if !json && (body.shares_actions == Some(true) || lists.iter().any(|list| list.is_some())) {
-                table::fields(&rights(&client.get(&at(&name)).await?))?;
+                table::print_fields(&rights_fields(&client.get(&at(&name)).await?))?;
             }
             if !dropped_secrets.is_empty() {
-                table::say(&format!(
+                output::notice(&format!(
                     "removed these secrets, because the new URL leads to another repository: {}",
                     dropped_secrets.join(", ")
                 ));
             }
         }
-        Command::Show { name } if json => table::pretty(&client.get::<serde_json::Value>(&at(&name)).await?)?,
+        Command::Show { name } if json => {
+            output::print_json(&client.get::<serde_json::Value>(&at(&name)).await?)?
+        }
         Command::Show { name } => show(&client.get(&at(&name)).await?)?,
         Command::List { limit } => {
-            let list = pages::fetch(client, "/v1/repos", &[], limit).await?;
+            let list = pagination::fetch(client, "/v1/repos", &[], limit).await?;
             let columns = ["name", "clone_url", "cloned_with", "statuses", "labels", "age"];
             let row = |repo: RepoView| {
                 let labels = table::or_dash(Some(&repo.labels.join(",")));
                 let statuses = table::or_dash(repo.statuses.map(|to| to.forge).as_deref());
-                let age = table::age(Some(repo.created_at));
+                let age = times::age(Some(repo.created_at));
                 vec![repo.name, repo.clone_url, repo.cloned_with, statuses, labels, age]
             };
-            Show { noun: "repositories", columns: &columns, row: &row }.list(client, list, json)?;
+            ListFormat { noun: "repositories", columns: &columns, row: &row }.list(client, list, json)?;
         }
         Command::Remove { name, yes } => {
-            if !yes && !json && !removing::is_wanted(client, &name).await? {
+            if !yes && !json && !confirm_removal::confirm_repo(client, &name).await? {
                 return Ok(REFUSED);
             }
             let answer = client.call(Method::DELETE, &at(&name), &json!({})).await?;
@@ -245,12 +248,12 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
         ("separate volumes", repo.separate_volumes),
     ];
     fields.extend(switches.map(|(name, value)| (name, value.to_string())));
-    fields.extend(rights(repo));
-    table::fields(&fields)
+    fields.extend(rights_fields(repo));
+    table::print_fields(&fields)
 }
 
 /// The lists that give rights.
-fn rights(repo: &RepoView) -> [(&'static str, String); 3] {
+fn rights_fields(repo: &RepoView) -> [(&'static str, String); 3] {
     let list = |list: Option<&[String]>| match list {
         None => "all".to_owned(),
         Some([]) => "none".to_owned(),

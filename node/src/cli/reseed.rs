@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::server::{self, Error};
 use api::dto::{MemberView, NewToken, TokenMade, TokenRight};
 
-/// After this many, a node counts as stopped.
+/// After this many missed heartbeats, a node counts as stopped.
 const MISSED_HEARTBEATS: u64 = 5;
 
 /// Replaces a stopped node by a new one of the same name. Fails if the node runs, the cluster refuses to
@@ -29,13 +29,13 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     let (name, data) = (&config.node.name, &config.node.data_dir);
     // Taking the lock would create the directory, and hide a wrong path.
     fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
-    let lock = server::lock(data)?;
+    let lock = server::lock_data_dir(data)?;
     if let Some(old) = stopped_member(client, &config).await? {
         client.call(Method::DELETE, &format!("/v1/cluster/members/{}", escaped(&old.id)), &json!({})).await?;
     }
-    let wanted = NewToken { name: name.clone(), right: TokenRight::Join, expires_in_seconds: None };
-    let made: TokenMade = client.take(client.call(Method::POST, "/v1/tokens", &wanted).await?)?;
-    let ticket = made.token.parse().map_err(|why| Error::DataDir {
+    let request = NewToken { name: name.clone(), right: TokenRight::Join, expires_in_seconds: None };
+    let token: TokenMade = client.take(client.call(Method::POST, "/v1/tokens", &request).await?)?;
+    let ticket = token.token.parse().map_err(|why| Error::DataDir {
         path: data.clone(),
         source: std::io::Error::other(format!("cannot use the join token from the cluster: {why}")),
     })?;
@@ -55,15 +55,15 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
 /// another machine.
 async fn stopped_member(client: &Client, config: &Config) -> Result<Option<MemberView>, Failure> {
     let (name, enough) = (&config.node.name, config.raft.heartbeat_ms * MISSED_HEARTBEATS);
-    let is_heard =
+    let is_alive =
         |found: &Option<MemberView>| found.as_ref().and_then(|it| it.silent_ms).is_some_and(|ms| ms < enough);
     let mut found = member(client, name).await?;
-    if is_heard(&found) {
+    if is_alive(&found) {
         // It may have stopped a moment ago.
         tokio::time::sleep(Duration::from_millis(enough)).await;
         found = member(client, name).await?;
     }
-    if is_heard(&found) { Err(Failure::StillRuns { name: name.clone() }) } else { Ok(found) }
+    if is_alive(&found) { Err(Failure::NodeStillRunning { name: name.clone() }) } else { Ok(found) }
 }
 
 async fn member(client: &Client, name: &str) -> Result<Option<MemberView>, Failure> {

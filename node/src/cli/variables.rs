@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::client::escaped;
 use super::repos::at;
-use super::secrets::Of;
-use super::{Client, Failure, table};
+use super::secrets::Scope;
+use super::{Client, Failure, output, table};
 use api::dto::{PutVariable, VariableView};
 use api::page::Page;
 
@@ -23,14 +23,14 @@ pub enum Command {
         /// Value of the variable.
         value: String,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
     },
     /// List a repository's variables.
     List {
         /// Name of the repository.
         repo: RepoName,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
     },
     /// Remove a variable.
     Remove {
@@ -39,38 +39,38 @@ pub enum Command {
         /// Name of the variable.
         name: String,
         #[command(flatten)]
-        of: Of,
+        scope: Scope,
     },
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set { repo, name, value, of } => {
-            let answer = client.call(Method::PUT, &path(&repo, &name, &of), &PutVariable { value }).await?;
+        Command::Set { repo, name, value, scope } => {
+            let answer =
+                client.call(Method::PUT, &path(&repo, &name, &scope), &PutVariable { value }).await?;
             let done = if answer["existed"] == true { "has a new value" } else { "is stored" };
             client.print_result(
                 &answer,
-                &format!("the variable {name} of {} {done}", of.shown(&repo)),
+                &format!("the variable {name} of {} {done}", scope.describe(&repo)),
                 json,
             )?;
         }
-        Command::List { repo, of } => {
+        Command::List { repo, scope } => {
             let answer: serde_json::Value =
-                client.get(&format!("{}/variables{}", at(&repo), of.query())).await?;
+                client.get(&format!("{}/variables{}", at(&repo), scope.query())).await?;
             if json {
-                table::pretty(&answer)?;
+                output::print_json(&answer)?;
                 return Ok(0);
             }
             let Page { items, .. }: Page<VariableView> = client.take(answer)?;
             let rows = items.into_iter().map(|variable| vec![variable.name, variable.value]);
-            table::table(&["name", "value"], rows)?;
+            table::print(&["name", "value"], rows)?;
         }
-        Command::Remove { repo, name, of } => {
-            let answer = client.call(Method::DELETE, &path(&repo, &name, &of), &json!({})).await?;
+        Command::Remove { repo, name, scope } => {
+            let answer = client.call(Method::DELETE, &path(&repo, &name, &scope), &json!({})).await?;
             client.print_result(
                 &answer,
-                &format!("the variable {name} of {} is removed", of.shown(&repo)),
+                &format!("the variable {name} of {} is removed", scope.describe(&repo)),
                 json,
             )?;
         }
@@ -78,6 +78,6 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-fn path(repo: &RepoName, name: &str, of: &Of) -> String {
-    format!("{}/variables/{}{}", at(repo), escaped(name), of.query())
+fn path(repo: &RepoName, name: &str, scope: &Scope) -> String {
+    format!("{}/variables/{}{}", at(repo), escaped(name), scope.query())
 }

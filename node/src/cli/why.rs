@@ -8,7 +8,7 @@ use super::client::escaped;
 use super::resolve::TargetArgs;
 use super::submit::JobArgs;
 use super::target::Target;
-use super::{Client, Failure, jobs, runs, table};
+use super::{Client, Failure, jobs, output, run_view, table, times};
 use api::dto::{ExplanationView, PlanView, WhyView};
 
 #[derive(Debug, clap::Args)]
@@ -23,10 +23,9 @@ pub struct PlanArgs {
     repo: Option<RepoName>,
 }
 
-/// Returns the exit code.
 pub async fn run(client: &Client, target: &TargetArgs, json: bool) -> Result<u8, Failure> {
     match target.resolve(client).await?.0 {
-        Target::Job(id) if json => table::pretty(&fetch(client, id).await?)?,
+        Target::Job(id) if json => output::print_json(&fetch(client, id).await?)?,
         Target::Job(id) => print_job(&client.take(fetch(client, id).await?)?)?,
         run => explain_run(client, run, json).await?,
     }
@@ -38,23 +37,23 @@ async fn fetch(client: &Client, job: JobId) -> Result<Value, Failure> {
 }
 
 async fn explain_run(client: &Client, target: Target, json: bool) -> Result<(), Failure> {
-    let (run, mut answers) = (runs::fetch(client, target.run()).await?, Vec::new());
+    let (run, mut answers) = (run_view::fetch(client, target.run()).await?, Vec::new());
     for (id, _) in target.jobs(&run)?.into_iter().filter(|(_, job)| job.outcome.is_none()) {
         answers.push(fetch(client, id).await?);
     }
     if json {
-        return table::pretty(&json!({ "items": answers, "next": null }));
+        return output::print_json(&json!({ "items": answers, "next": null }));
     }
     match client.take::<Vec<WhyView>>(answers.into())?.as_slice() {
-        [] => table::print(&format!(
+        [] => output::print(&format!(
             "no job of this run waits; to see how they ended: troupe run show {}",
             run.id
         )),
         [only] => print_job(only),
         several => {
-            table::table(&["id", "key", "state", "position", "reason"], several.iter().map(row))?;
+            table::print(&["id", "key", "state", "position", "reason"], several.iter().map(row))?;
             if let Some(queued) = several.iter().find(|why| why.queue.is_some()) {
-                table::say(&format!("for the details of one job: troupe why {}", queued.job.id));
+                output::notice(&format!("for the details of one job: troupe why {}", queued.job.id));
             }
             Ok(())
         }
@@ -75,19 +74,19 @@ fn row(WhyView { job, reason, queue, .. }: &WhyView) -> Vec<String> {
 fn print_job(why: &WhyView) -> Result<(), Failure> {
     let job = &why.job;
     let mut fields = vec![
-        ("job", format!("{} ({})", job.id, table::plain(&job.name))),
+        ("job", format!("{} ({})", job.id, table::sanitize(&job.name))),
         ("state", jobs::state(job)),
         ("reason", why.reason.clone()),
     ];
     fields.extend(why.last_attempt.clone().map(|reason| ("last attempt", reason)));
-    fields.extend(job.retry_at.map(|at| ("next attempt", table::when(Some(at)))));
-    fields.extend(why.queue.as_ref().map(|_| ("waited", table::age(job.queued_at))));
+    fields.extend(job.retry_at.map(|at| ("next attempt", times::relative(Some(at)))));
+    fields.extend(why.queue.as_ref().map(|_| ("waited", times::age(job.queued_at))));
     if job.form == "job" {
         fields.extend(job.placement_facts());
     }
     match &why.queue {
         Some(queue) => print_with_queue(fields, queue),
-        None => table::fields(&fields),
+        None => table::print_fields(&fields),
     }
 }
 
@@ -95,14 +94,14 @@ fn print_with_queue(mut fields: Vec<(&str, String)>, queue: &ExplanationView) ->
     fields.extend([
         ("share", queue.share_in_words()),
         ("position", format!("{} in its share", queue.position)),
-        ("due", format!("{}\n{}", queue.due_in_words(table::now()), ExplanationView::ABOUT_DUE)),
+        ("due", format!("{}\n{}", queue.due_in_words(times::now()), ExplanationView::ABOUT_DUE)),
     ]);
-    table::fields(&fields)?;
-    table::print("")?;
+    table::print_fields(&fields)?;
+    output::print("")?;
     let rows = queue
         .verdicts()
         .map(|(nodes, verdict)| vec![nodes.count.to_string(), verdict.to_owned(), nodes.to_string()]);
-    table::table(&["nodes", "result", "names"], rows)
+    table::print(&["nodes", "result", "names"], rows)
 }
 
 /// Returns the exit code: 1 if the job would wait or be refused.
@@ -117,7 +116,7 @@ pub async fn plan(client: &Client, args: PlanArgs, json: bool) -> Result<u8, Fai
         None => ("the job would wait", plan.reason, 1),
     };
     if json {
-        table::pretty(&answer)?;
+        output::print_json(&answer)?;
     } else {
         print_with_queue(vec![("plan", result.to_owned()), ("reason", reason)], &plan.queue)?;
     }

@@ -369,6 +369,8 @@ pub enum LogFormat {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
+    /// Whether to log each HTTP request, with method, path, status, duration, peer and request id.
+    pub access: bool,
     /// Format of the log: "text" or "json".
     pub format: LogFormat,
     /// Log levels, such as `info` or `info,raft_store=debug`. openraft and ractor log only warnings unless
@@ -378,7 +380,7 @@ pub struct Log {
 
 impl Default for Log {
     fn default() -> Self {
-        Self { format: LogFormat::Text, level: "info".to_owned() }
+        Self { access: false, format: LogFormat::Text, level: "info".to_owned() }
     }
 }
 
