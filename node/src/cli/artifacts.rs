@@ -11,10 +11,11 @@ use serde_json::json;
 use storage::artifacts::named::SUMMARY;
 
 use super::resolve::TargetArgs;
-use super::{Client, Failure, output, run_view, table, target, times};
+use super::{Client, Failure, table, target, times, output, run_view};
 use api::Problem;
 use api::dto::{ArtifactView, JobView, RunArtifactView};
 use api::page::Page;
+use api::operations::artifacts::{ListRunArtifacts, ListArtifacts};
 use common::duration;
 use download::save_zip;
 pub use download::{DownloadRequest, download_files};
@@ -174,7 +175,7 @@ async fn print_summary(
     jobs: &[(JobId, &JobView)],
     json: bool,
 ) -> Result<u8, Failure> {
-    let mut page: Page<RunArtifactView> = client.get(&format!("/v1/runs/{run}/artifacts")).await?;
+    let mut page = client.get(&ListRunArtifacts { run: run.to_string() }).await?;
     page.items.retain(|one| args.name.as_ref().is_none_or(|name| *name == one.name));
     page.items.retain(|one| jobs.iter().any(|(_, job)| one.job == job.id));
     let row = |one: RunArtifactView| {
@@ -203,14 +204,12 @@ pub async fn fetch_list(
     attempt: AttemptId,
     name: Option<&str>,
 ) -> Result<Vec<ArtifactView>, Failure> {
-    let (path, mut all, mut cursor) = (target::path(attempt, "/artifacts"), Vec::new(), None::<String>);
-    loop {
-        let query = [("name", name), ("cursor", cursor.as_deref())];
-        let response = client.send(Method::GET, &path, |request| request.query(&query)).await?;
-        let page: Page<ArtifactView> = client.read(response).await?;
+let (job, name) = (attempt.job.to_string(), name.map(str::to_owned));
+let (mut request, mut all) = (ListArtifacts { job, number: attempt.number, name, cursor: None }, Vec::new());
+loop {
+let page = client.get(&request).await?;
         all.extend(page.items);
-        cursor = page.next;
-        if cursor.is_none() {
+        request.cursor = page.next; if request.cursor.is_none() {
             return Ok(all);
         }
     }

@@ -15,9 +15,11 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use super::{Client, Failure, lost_output, output, table};
+use super::{Client, Failure, lost_output, table, output};
 use api::archive::{Beside, surviving};
 use api::dto::LostOutputView;
+use api::operations::backup::{TakeBackup};
+use super::client::{ApiRequest};
 
 /// Exit code when some logs or files are missing from the backup.
 const INCOMPLETE: u8 = 1;
@@ -47,8 +49,8 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     if !to_output {
         check_destination(path, args.force)?;
     }
-    let request = format!("/v1/cluster/backup?blobs={}", args.blobs);
-    let response = client.send(Method::GET, &request, |request| request).await?;
+    let request = ApiRequest::new(&TakeBackup { blobs: Some(args.blobs) });
+    let response = client.send(&request).await?;
     let contents = if to_output {
         copy_checked(client, response, io::stdout()).await?.1
     } else {

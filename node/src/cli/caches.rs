@@ -5,9 +5,9 @@ use domain::RepoName;
 use reqwest::Method;
 
 use super::pagination::{self, Limit, ListFormat};
-use super::repos::at;
-use super::{Client, Failure, table, times};
+use super::{Client, Failure, table, times, output};
 use api::dto::{CacheView, CachesRemoved};
+use api::operations::caches::{ListCaches, RemoveCaches};
 
 /// Selects caches of a repository.
 #[derive(Debug, clap::Args)]
@@ -20,16 +20,6 @@ pub struct CacheFilter {
     /// Select only caches of this full ref, such as refs/heads/main.
     #[arg(long, value_name = "REF")]
     scope: Option<String>,
-}
-
-impl CacheFilter {
-    fn path(&self) -> String {
-        format!("{}/caches", at(&self.repo))
-    }
-
-    fn filters(&self) -> [(&'static str, Option<&str>); 2] {
-        [("key", self.key.as_deref()), ("scope", self.scope.as_deref())]
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -51,22 +41,17 @@ pub enum Command {
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::List { filter, limit } => {
-            let list = pagination::fetch(client, &filter.path(), &filter.filters(), limit).await?;
+            let CacheFilter { repo, key, scope } = filter;
+let request = ListCaches { repo: repo.to_string(), key, scope, ..ListCaches::default() };
+let list = pagination::fetch(client, limit, |limit, cursor| ListCaches { limit, cursor, ..request.clone() }).await?;
             let columns = ["scope", "key", "bytes", "node", "age", "used", "trust"];
-            ListFormat { noun: "caches", columns: &columns, row: &row }.list(client, list, json)?;
+            ListFormat { noun: "caches", columns: &columns, row: &row }.print(&list, json)?;
         }
-        Command::Remove { filter } => {
-            let query: Vec<_> =
-                filter.filters().into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-            let asked = client.send(Method::DELETE, &filter.path(), |request| request.query(&query)).await?;
-            let answer: serde_json::Value = client.read(asked).await?;
-            let CachesRemoved { removed } = client.take(answer.clone())?;
-            let count = match removed {
-                1 => "1 cache".to_owned(),
-                many => format!("{many} caches"),
-            };
-            client.print_result(&answer, &format!("removed {count} of {}", filter.repo), json)?;
-        }
+Command::Remove { filter: CacheFilter { repo, key, scope } } => {
+let answer = client.call(&RemoveCaches { repo: repo.to_string(), key, scope }).await?;
+let count = common::text::count(answer.parse()?.removed, "cache");
+output::print_result(&answer, &format!("removed {count} of {repo}"), json)?;
+}
     }
     Ok(0)
 }

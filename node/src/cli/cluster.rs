@@ -7,13 +7,12 @@ use common::duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::client::escaped;
 use super::failure::REFUSED;
 use super::pagination::ListFormat;
-use super::{
-    Client, Failure, backup, confirm_removal, lost_output, output, recover, reseed, restore, storage, table,
-};
-use api::dto::{Leads, MemberRemoved, MemberView};
+use super::{Client, Failure, backup, confirm_removal, lost_output, recover, reseed, restore, storage, table, output};
+use api::dto::{self, Leads, MemberRemoved, MemberView};
+use api::operations::storage::{GetNodeStorage};
+use api::operations::members::{ListMembers, RemoveMember, TransferLeader};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -64,40 +63,40 @@ pub enum Command {
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Members => {
-            let list: Value = client.get("/v1/cluster/members").await?;
+            let list = client.call(&ListMembers {}).await?;
             let columns = ["name", "id", "role", "heard", "behind", "address"];
-            ListFormat { noun: "members", columns: &columns, row: &row }.list(client, list, json)?;
+            ListFormat { noun: "members", columns: &columns, row: &row }.print(&list, json)?;
         }
         Command::Remove { member, dry_run: true } => {
-            let answer: Value = client.get(&storage::path_of_node(&member)).await?;
-            let words = match storage::describe_sole_copies(&client.take(answer.clone())?) {
+            let answer = client.call(&GetNodeStorage { node: member.clone() }).await?;
+            let words = match storage::describe_sole_copies(&answer.parse()?) {
                 Some(only) => confirm_removal::describe_loss(&member, &only),
                 None => format!("removing {member} would lose no log, artifact or cache"),
             };
-            client.print_result(&answer, &words, json)?;
+            output::print_result(&answer, &words, json)?;
         }
         Command::Remove { member, dry_run: false } => {
             if !json && !confirm_removal::confirm_member(client, &member).await? {
                 return Ok(REFUSED);
             }
-            let path = format!("/v1/cluster/members/{}", escaped(&member));
-            let answer = client.call(Method::DELETE, &path, &json!({})).await?;
-            let removed: MemberRemoved = client.take(answer.clone())?;
+            
+            let answer = client.call(&RemoveMember { member }).await?;
+            let removed = answer.parse()?;
             let words = format!(
                 "removed {} (id {}); if it is still running, it stops by itself",
                 removed.name, removed.removed
             );
-            client.print_result(&answer, &words, json)?;
+            output::print_result(&answer, &words, json)?;
             if let Some(only) = storage::describe_sole_copies(&removed.storage) {
                 output::notice(&format!("{} had the only copy of {only}", removed.name));
             }
         }
         Command::TransferLeader { to } => {
-            let body = json!({ "to": to });
-            let answer = client.call(Method::POST, "/v1/cluster/transfer-leader", &body).await?;
-            let leads: Leads = client.take(answer.clone())?;
+            
+            let answer = client.call_with(&TransferLeader {}, &dto::TransferLeader { to }).await?;
+            let leads = answer.parse()?;
             let name = if leads.name.is_empty() { &leads.leader } else { &leads.name };
-            client.print_result(&answer, &format!("{name} is the leader"), json)?;
+            output::print_result(&answer, &format!("{name} is the leader"), json)?;
         }
         Command::Backup(args) => return backup::run(client, &args, json).await,
         Command::Restore(args) => return restore::run(&args, json).await,

@@ -6,20 +6,15 @@ use domain::{RepoName, is_same_source};
 use git::CloneUrl;
 use serde_json::Value;
 
-use super::client::escaped;
-use super::repos::at;
-use super::{Client, Failure, output, storage};
+use super::{Client, Failure, storage, output};
 use api::dto::{EnvironmentView, RepoView, SecretNames};
 use api::page::Page;
+use api::operations::caches::{ListCaches};
+use api::operations::environments::{ListEnvironments};
+use api::operations::variables::{ListVariables};
+use api::operations::secrets::{ListSecrets};
+use api::operations::repos::{GetRepo};
 
-/// What is removed with a repository: the API's path for it, the field of the list, and its singular and
-/// plural.
-const REMOVED_WITH_REPO: [(&str, &str, [&str; 2]); 4] = [
-    ("secrets", "names", ["secret", "secrets"]),
-    ("variables", "items", ["variable", "variables"]),
-    ("environments", "items", ["environment", "environments"]),
-    ("caches?limit=500", "items", ["cache", "caches"]),
-];
 
 /// Asks on a terminal whether to remove the repository. Without a terminal, returns true: a program asked for
 /// it.
@@ -27,20 +22,20 @@ pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<boo
     if !is_interactive() {
         return Ok(true);
     }
-    let mut removed = Vec::new();
-    for (path, list, [one, several]) in REMOVED_WITH_REPO {
-        let answer: Value = client.get(&format!("{}/{path}", at(name))).await?;
-        let more = if answer["next"].is_string() { "more than " } else { "" };
-        let mut count = answer[list].as_array().map_or(0, Vec::len);
-        if path == "secrets" {
-            count += count_environment_secrets(client, name).await?;
-        }
-        match count {
-            0 => {}
-            1 => removed.push(format!("1 {one}")),
-            count => removed.push(format!("{more}{count} {several}")),
-        }
-    }
+let repo = || name.to_string();
+let environments = client.get(&ListEnvironments { repo: repo() }).await?.items;
+let mut secrets = client.get(&ListSecrets { repo: repo(), environment: None }).await?.names.len();
+for environment in &environments {
+let request = ListSecrets { repo: repo(), environment: Some(environment.name.clone()) };
+// A node of release 0.1 has no secrets of environments.
+secrets += client.get(&request).await.map_or(0, |secrets| secrets.names.len());
+}
+let variables = client.get(&ListVariables { repo: repo(), environment: None }).await?.items;
+let caches = ListCaches { repo: repo(), limit: Some(api::page::MAX), ..ListCaches::default() };
+let caches = client.call(&caches).await?.raw_page()?;
+let counts = [("", secrets, "secret"), ("", variables.len(), "variable"), ("", environments.len(), "environment"),
+(if caches.next.is_some() { "more than " } else { "" }, caches.items.len(), "cache")];
+let removed: Vec<_> = counts.into_iter().filter(|(_, count, _)| *count > 0).map(|(more, count, noun)| format!("{more}{}", common::text::count(count, noun))).collect();
     let with = if removed.is_empty() { String::new() } else { format!(" with {}", removed.join(", ")) };
     output::notice(&format!(
         "this removes {name}{with}; its runs stay, and its webhooks are refused from then on"
@@ -54,7 +49,7 @@ pub(super) async fn confirm_new_url(client: &Client, name: &RepoName, url: &str)
         return Ok(true);
     }
     // The request that follows reports what is wrong with a URL or with the cluster.
-    let (Ok(url), Ok(known)) = (CloneUrl::parse(url), client.get::<RepoView>(&at(name)).await) else {
+    let (Ok(url), Ok(known)) = (CloneUrl::parse(url), client.get(&GetRepo { repo: name.to_string() }).await) else {
         return Ok(true);
     };
     if is_same_source(&known.clone_url, &url.redacted()) {
@@ -68,17 +63,6 @@ pub(super) async fn confirm_new_url(client: &Client, name: &RepoName, url: &str)
     confirm()
 }
 
-/// Counts the secrets of the repository's environments.
-async fn count_environment_secrets(client: &Client, name: &RepoName) -> Result<usize, Failure> {
-    let environments: Page<EnvironmentView> = client.get(&format!("{}/environments", at(name))).await?;
-    let mut count = 0;
-    for environment in environments.items {
-        let path = format!("{}/secrets?environment={}", at(name), escaped(&environment.name));
-        // A node of release 0.1 has no secrets of environments.
-        count += client.get::<SecretNames>(&path).await.map_or(0, |secrets| secrets.names.len());
-    }
-    Ok(count)
-}
 
 /// Asks on a terminal before a member is removed that has the only copy of something.
 pub(super) async fn confirm_member(client: &Client, member: &str) -> Result<bool, Failure> {

@@ -6,8 +6,9 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, output, table, times};
+use super::{Client, Failure, table, times, output};
 use api::dto::DeliveryView;
+use api::operations::deliveries::{ListDeliveries, GetDelivery, CancelDelivery};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -45,16 +46,15 @@ enum Command {
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     match (args.id, args.command) {
         (Some(id), None) | (None, Some(Command::Show { id })) => show(client, id, json).await?,
-        (None, None) => list(client, &[], Limit::default(), json).await?,
+        (None, None) => list(client, ListDeliveries::default(), Limit::default(), json).await?,
         (None, Some(Command::List { repo, waiting, limit })) => {
-            let filters =
-                [("repo", repo.as_ref().map(RepoName::as_str)), ("waiting", waiting.then_some("true"))];
-            list(client, &filters, limit, json).await?;
+            let (repo, waiting) = (repo.map(|repo| repo.to_string()), waiting.then_some(true));
+list(client, ListDeliveries { repo, waiting, ..ListDeliveries::default() }, limit, json).await?;
         }
         (None, Some(Command::Cancel { id })) => {
             let answer =
-                client.call(Method::POST, &format!("/v1/deliveries/{id}/cancel"), &json!({})).await?;
-            client.print_result(&answer, &format!("delivery {id} starts no runs"), json)?;
+                client.call(&CancelDelivery { delivery: id.to_string() }).await?;
+            output::print_result(&answer, &format!("delivery {id} starts no runs"), json)?;
         }
         (Some(_), Some(_)) => return Err(Failure::IdAndCommand),
     }
@@ -63,11 +63,11 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
 
 async fn list(
     client: &Client,
-    filters: &[(&str, Option<&str>)],
+    filter: ListDeliveries,
     limit: Limit,
     json: bool,
 ) -> Result<(), Failure> {
-    let list = pagination::fetch(client, "/v1/deliveries", filters, limit).await?;
+    let list = pagination::fetch(client, limit, |limit, cursor| ListDeliveries { limit, cursor, ..filter.clone() }).await?;
     let columns = ["delivery", "repo", "event", "ref", "state", "tries", "runs", "age", "reason"];
     let row = |one: DeliveryView| {
         vec![
@@ -82,16 +82,16 @@ async fn list(
             table::or_dash(Some(&table::one_line(&one.reason))),
         ]
     };
-    ListFormat { noun: "deliveries", columns: &columns, row: &row }.list(client, list, json)
+    ListFormat { noun: "deliveries", columns: &columns, row: &row }.print(&list, json)
 }
 
 async fn show(client: &Client, id: DeliveryId, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.get(&format!("/v1/deliveries/{id}")).await?;
+    let answer = client.call(&GetDelivery { delivery: id.to_string() }).await?;
     if json {
         output::print_json(&answer)?;
         return Ok(());
     }
-    let delivery: DeliveryView = client.take(answer)?;
+    let delivery = answer.parse()?;
     table::print_fields(&[
         ("delivery", delivery.id),
         ("state", delivery.state),

@@ -3,9 +3,10 @@
 use domain::RepoName;
 use serde_json::{Map, Value};
 
-use super::repos::at;
 use super::{Client, Failure, output};
-use api::dto::{Accepted, Dispatch, Input, RepositoryEvent};
+use api::dto::{self, Accepted, Input, RepositoryEvent};
+use api::operations::dispatches::{Dispatch, TellRepository};
+use super::client::{Reply};
 
 #[derive(Debug, clap::Args)]
 pub struct DispatchArgs {
@@ -48,23 +49,23 @@ pub fn parse_object(text: &str) -> Result<Map<String, Value>, String> {
 pub async fn dispatch(client: &Client, args: DispatchArgs, json: bool) -> Result<u8, Failure> {
     let DispatchArgs { repo, workflow, git_ref, input } = args;
     let inputs = input.into_iter().map(|(name, value)| (name, Input::Text(value))).collect();
-    let body = Dispatch { workflow, git_ref, inputs };
-    let answer = client.call_once(&format!("{}/dispatch", at(&repo)), &body).await?;
-    print_delivery(client, answer, json)
+    let body = dto::Dispatch { workflow, git_ref, inputs };
+    let answer = client.call_with(&Dispatch { repo: repo.to_string() }, &body).await?;
+    print_delivery(&answer, json)
 }
 
 pub async fn event(client: &Client, args: EventArgs, json: bool) -> Result<u8, Failure> {
     let EventArgs { repo, event_type, payload: client_payload } = args;
     let body = RepositoryEvent { event_type, client_payload };
-    let answer = client.call_once(&format!("{}/events", at(&repo)), &body).await?;
-    print_delivery(client, answer, json)
+    let answer = client.call_with(&TellRepository { repo: repo.to_string() }, &body).await?;
+    print_delivery(&answer, json)
 }
 
-fn print_delivery(client: &Client, answer: Value, json: bool) -> Result<u8, Failure> {
+fn print_delivery(answer: &Reply<Accepted>, json: bool) -> Result<u8, Failure> {
     if json {
-        output::print_json(&answer)?;
+        output::print_json(answer)?;
     } else {
-        let accepted: Accepted = client.take(answer)?;
+        let accepted = answer.parse()?;
         output::print(&accepted.delivery.unwrap_or_default())?;
     }
     Ok(0)

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use common::duration;
 use reqwest::Method;
 
-use super::client::escaped;
-use super::{Client, Failure, output, storage};
+use super::{Client, Failure, storage, output};
 use api::dto::{Drain, NodeView};
 use api::{Code, Problem};
+use api::operations::nodes::{GetNode, DrainNode};
 
 /// Interval between checks of what still runs.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,8 +38,8 @@ pub struct Args {
 pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
     let Args { node, off, wait, .. } = args;
     let request = Drain { drain: !off, deadline_seconds: if args.now { Some(0) } else { args.deadline } };
-    let path = format!("/v1/nodes/{}/drain", escaped(node));
-    let answer = client.call(Method::POST, &path, &request).await?;
+    
+    let answer = client.call_with(&DrainNode { node: node.clone() }, &request).await?;
     let words = match request {
         Drain { drain: false, .. } => "takes jobs again".to_owned(),
         Drain { deadline_seconds: None, .. } => "takes no more jobs; the ones it has continue".to_owned(),
@@ -51,7 +51,7 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
             duration::format(u64::from(seconds) * 1000)
         ),
     };
-    client.print_result(&answer, &format!("{node} {words}"), json)?;
+    output::print_result(&answer, &format!("{node} {words}"), json)?;
     if *wait {
         wait_until_idle(client, node).await?;
         if let Some(only) = storage::describe_sole_copies(&storage::fetch_node(client, node).await?) {
@@ -63,10 +63,10 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
 
 /// Waits until the node has no job and no blob that others need. Prints what is left whenever it changes.
 async fn wait_until_idle(client: &Client, node: &str) -> Result<(), Failure> {
-    let path = format!("/v1/nodes/{}", escaped(node));
+    
     let (mut last_message, mut last_progress) = (String::new(), Instant::now());
     loop {
-        let view: NodeView = client.get(&path).await?;
+        let view = client.get(&GetNode { node: node.to_owned() }).await?;
         let left = match view.busy {
             // A lost node can give nothing away.
             0 if view.lost => return Ok(()),

@@ -6,11 +6,10 @@ use domain::RepoName;
 use reqwest::Method;
 use serde_json::json;
 
-use super::client::escaped;
-use super::repos::at;
-use super::{Client, Failure, output, table};
-use api::dto::{EnvironmentView, PutEnvironment};
+use super::{Client, Failure, table, output};
+use api::dto::{self, EnvironmentView};
 use api::page::Page;
+use api::operations::environments::{ListEnvironments, PutEnvironment, RemoveEnvironment};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -59,23 +58,23 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let refs = (any_ref || !refs.is_empty()).then_some(refs);
             // Nobody who adds a rule means to remove the approval.
             let approval = (approval || no_approval || refs.is_none() && wait.is_none()).then_some(approval);
-            let wanted = PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait };
-            let answer = client.call(Method::PUT, &path(&repo, &name), &wanted).await?;
-            let all: Page<EnvironmentView> = client.get(&format!("{}/environments", at(&repo))).await?;
+            let body = dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait };
+            let answer = client.call_with(&PutEnvironment { repo: repo.to_string(), environment: name.clone() }, &body).await?;
+            let all = client.get(&ListEnvironments { repo: repo.to_string() }).await?;
             let rules = all.items.iter().find(|one| one.name == name).map(describe_rules).unwrap_or_default();
-            client.print_result(
+            output::print_result(
                 &answer,
                 &format!("jobs for the environment {name} of {repo} {rules}"),
                 json,
             )?;
         }
         Command::List { repo } => {
-            let answer: serde_json::Value = client.get(&format!("{}/environments", at(&repo))).await?;
+            let answer = client.call(&ListEnvironments { repo: repo.to_string() }).await?;
             if json {
                 output::print_json(&answer)?;
                 return Ok(0);
             }
-            let Page { items, .. }: Page<EnvironmentView> = client.take(answer)?;
+            let items = answer.parse()?.items;
             let row = |one: EnvironmentView| {
                 let refs = if one.refs.is_empty() { "any".to_owned() } else { domain::full_refs(&one.refs) };
                 vec![
@@ -88,8 +87,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             table::print(&["name", "approval", "refs", "wait"], items.into_iter().map(row))?;
         }
         Command::Remove { repo, name } => {
-            let answer = client.call(Method::DELETE, &path(&repo, &name), &json!({})).await?;
-            client.print_result(&answer, &format!("the environment {name} of {repo} is removed"), json)?;
+            let answer = client.call(&RemoveEnvironment { repo: repo.to_string(), environment: name.clone() }).await?;
+            output::print_result(&answer, &format!("the environment {name} of {repo} is removed"), json)?;
         }
     }
     Ok(0)
@@ -112,6 +111,3 @@ fn describe_rules(environment: &EnvironmentView) -> String {
     format!("{approval}{timer}; they can come from {refs}")
 }
 
-fn path(repo: &RepoName, name: &str) -> String {
-    format!("{}/environments/{}", at(repo), escaped(name))
-}

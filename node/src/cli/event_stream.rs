@@ -10,6 +10,8 @@ use reqwest::Method;
 
 use super::sse::{Event, Parser};
 use super::{Client, Failure, output};
+use super::client::{ApiRequest};
+use api::{Operation, Raw};
 
 /// Prints messages for people.
 pub type Notifier = Arc<dyn Fn(&str) + Send + Sync>;
@@ -87,8 +89,8 @@ impl Retries {
 
 pub struct EventStream {
     client: Client,
-    path: String,
-    last_event_id: Option<String>,
+    request: ApiRequest,
+last_event_id: Option<String>,
     connection: Option<(BoxStream<'static, reqwest::Result<Bytes>>, Parser)>,
     backoff: Retries,
     retry_if_not_found: bool,
@@ -97,12 +99,11 @@ pub struct EventStream {
 
 impl EventStream {
     #[must_use]
-    pub fn new(client: &Client, path: String, policy: ReconnectPolicy, notify: Notifier) -> Self {
+    pub fn new(client: &Client, operation: &impl Operation<Body = (), Answer = Raw>, policy: ReconnectPolicy, notify: Notifier) -> Self {
         let backoff = Retries::new(policy, notify);
         Self {
             client: client.clone(),
-            path,
-            last_event_id: None,
+            request: ApiRequest::new(operation), last_event_id: None,
             connection: None,
             backoff,
             retry_if_not_found: false,
@@ -177,12 +178,9 @@ impl EventStream {
         let (stream, parser) = match &mut self.connection {
             Some(connection) => connection,
             None => {
-                let last_event_id = self.last_event_id.as_deref();
-                let with = |request: reqwest::RequestBuilder| match last_event_id {
-                    Some(id) => request.header("last-event-id", id),
-                    None => request,
-                };
-                let response = self.client.send(Method::GET, &self.path, with).await?;
+let mut request = self.request.clone();
+if let Some(id) = &self.last_event_id { request = request.header("last-event-id", id); }
+let response = self.client.send(&request).await?;
                 self.connection.insert((response.bytes_stream().boxed(), Parser::default()))
             }
         };
@@ -233,7 +231,7 @@ mod tests {
     #[tokio::test]
     async fn only_temporary_failures_are_retried() {
         let client = Client::new(&["http://127.0.0.1:1".to_owned()], "").unwrap();
-        let stream = || EventStream::new(&client, "/v1/x".to_owned(), policy(1), Arc::new(|_| {}));
+        let stream = || EventStream::new(&client, &api::operations::events::WatchEvents::default(), policy(1), Arc::new(|_| {}));
         let absent = || Failure::from(Problem::new(Code::NotFound, "no run"));
         assert!(stream().reconnect(absent()).await.is_err());
         assert!(stream().retry_if_not_found().reconnect(absent()).await.is_ok());

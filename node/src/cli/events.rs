@@ -3,12 +3,12 @@
 use domain::RepoName;
 use serde_json::Value;
 
-use super::client::escaped;
 use super::event_stream::{EventStream, ReconnectPolicy, to_stderr};
 use super::reference::RunName;
-use super::{Client, Failure, output, resolve};
+use super::{Client, Failure, resolve, output};
 use api::dto::EventView;
 use api::logs::text::timestamp;
+use api::operations::events::{WatchEvents};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -37,32 +37,16 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
         Some(name) => Some(resolve::run(client, name).await?.to_string()),
         None => None,
     };
-    let filters = [
-        ("types", Some(args.types.join(",")).filter(|types| !types.is_empty())),
-        ("repo", args.repo.map(|repo| repo.to_string())),
-        ("run", run),
-        ("node", args.node),
-        ("after", args.after),
-    ];
-    let query: Vec<_> = filters
-        .into_iter()
-        .filter_map(|(name, value)| Some(format!("{name}={}", escaped(&value?))))
-        .collect();
-    let mut stream = EventStream::new(
-        client,
-        format!("/v1/events?{}", query.join("&")),
-        ReconnectPolicy::default(),
-        to_stderr(),
-    );
+let filter = WatchEvents { types: Some(args.types.join(",")).filter(|types| !types.is_empty()), repo: args.repo.map(|repo| repo.to_string()), run, node: args.node, after: args.after };
+let mut stream = EventStream::new(client, &filter, ReconnectPolicy::default(), to_stderr());
     let mut printed = 0;
     while Some(printed) != args.limit {
         let event = stream.next().await?;
-        let data: Value =
-            serde_json::from_str(&event.data).map_err(|error| client.bad_answer(error.to_string()))?;
+let data = client.parse_reply::<EventView>(event.data.as_bytes())?;
         if json {
             output::print_json_line(&data)?;
         } else {
-            output::print(&format_event(client.take(data)?))?;
+            output::print(&format_event(data.parse()?))?;
         }
         if event.kind == "gap" {
             output::notice("some events are missing here; to see how things stand: troupe runs");

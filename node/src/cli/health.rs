@@ -2,15 +2,15 @@
 
 use serde_json::Value;
 
-use super::{Client, Failure, output, table};
+use super::{Client, Failure, table, output};
 use api::Code;
 use api::dto::{FindingView, HealthView};
+use api::operations::nodes::{GetHealth};
 
-const PATH: &str = "/v1/health";
 
 pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
-    let answer: Value = client.get(PATH).await?;
-    let health: HealthView = client.take(answer.clone())?;
+    let answer = client.call(&GetHealth {}).await?;
+    let health = answer.parse()?;
     if json {
         output::print_json(&answer)?;
     } else {
@@ -22,7 +22,7 @@ pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
 
 /// Prints what makes the cluster unwell, if the node's release can tell.
 pub async fn print_problems(client: &Client) -> Result<(), Failure> {
-    match client.get::<HealthView>(PATH).await {
+    match client.get(&GetHealth {}).await {
         Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => Ok(()),
         health => print_findings(health?.findings.iter().filter(|finding| finding.severity != "notice")),
     }

@@ -6,8 +6,9 @@ use super::nodes::NodeNames;
 use super::pagination::{self, Limit, ListFormat};
 use super::resolve::TargetArgs;
 use super::target::{Target, job_status};
-use super::{Client, Failure, run_view, table, times};
+use super::{Client, Failure, table, times, output, run_view};
 use api::dto::JobView;
+use api::operations::jobs::{ListJobs, ApproveJob, RejectJob};
 
 pub const COLUMNS: [&str; 7] = ["id", "key", "state", "node", "attempts", "took", "reason"];
 
@@ -29,25 +30,25 @@ pub enum Command {
 }
 
 pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, Failure> {
-    let (target, what, done) = match command {
-        Command::Approve(target) => (target, "approve", "is approved"),
-        Command::Reject(target) => (target, "reject", "is rejected and has failed"),
-    };
+let (Command::Approve(target) | Command::Reject(target)) = command;
     let id = match target.resolve(client).await?.0 {
         Target::Job(id) => id,
         run => run.job(&run_view::fetch(client, run.run()).await?)?.0,
     };
-    let answer = client.call(Method::POST, &format!("/v1/jobs/{id}/{what}"), &serde_json::json!({})).await?;
-    client.print_result(&answer, &format!("job {id} {done}"), json)?;
+let (answer, done) = match command {
+Command::Approve(_) => (client.call(&ApproveJob { job: id.to_string() }).await?, "is approved"),
+Command::Reject(_) => (client.call(&RejectJob { job: id.to_string() }).await?, "is rejected and has failed"),
+};
+    output::print_result(&answer, &format!("job {id} {done}"), json)?;
     Ok(0)
 }
 
-pub async fn list(client: &Client, what: &ListArgs, json: bool) -> Result<u8, Failure> {
-    let filters = [("state", what.state.as_deref())];
-    let list = pagination::fetch(client, "/v1/jobs", &filters, what.limit).await?;
+pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {
+    
+    let list = pagination::fetch(client, args.limit, |limit, cursor| ListJobs { limit, cursor, state: args.state.clone() }).await?;
     let names = if json { NodeNames::default() } else { NodeNames::fetch(client).await? };
     let row = |job: JobView| row(&job, &names);
-    ListFormat { noun: "jobs", columns: &COLUMNS, row: &row }.list(client, list, json)?;
+    ListFormat { noun: "jobs", columns: &COLUMNS, row: &row }.print(&list, json)?;
     Ok(0)
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use workflow::model::{Container, Dynamic, Located, Work, Workflow};
 use workflow::{At, Diagnostic, Kind, directory_of};
 
-use super::{Failure, input, output, table};
+use super::{Failure, input, table, output};
 
 /// How findings are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -175,5 +175,20 @@ fn to_sarif(found: &[(String, Diagnostic)]) -> Value {
 /// Converts a path to a relative URI reference.
 fn to_uri(path: &str) -> String {
     let path = path.strip_prefix("./").unwrap_or(path);
-    path.split('/').map(super::client::escaped).collect::<Vec<_>>().join("/")
+    path.split('/').map(percent_encode).collect::<Vec<_>>().join("/")
 }
+
+/// Escapes one segment of a path.
+fn percent_encode(part: &str) -> String {
+    let mut text = String::with_capacity(part.len());
+    for byte in part.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+            text.push(char::from(byte));
+        } else {
+            text.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    text
+}
+
+

@@ -4,24 +4,24 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::failure::REFUSED;
-use super::{Client, Failure, output, storage, table};
+use super::{Client, Failure, storage, table, output};
 use api::dto::{LostItem, LostOutputView};
+use api::operations::storage::{GetLostOutput, ForgetLostOutput};
 
-const PATH: &str = "/v1/storage/lost";
 /// A table lists at most this many logs and artifacts.
 const MAX_ROWS: usize = 20;
 
 /// Lists what has no copy any more. With `yes`, forgets it.
 pub(super) async fn run(client: &Client, yes: bool, json: bool) -> Result<u8, Failure> {
-    let answer: Value =
-        if yes { client.call(Method::DELETE, PATH, &json!({})).await? } else { client.get(PATH).await? };
-    let lost: LostOutputView = client.take(answer.clone())?;
+    let answer =
+        if yes { client.call(&ForgetLostOutput {}).await? } else { client.call(&GetLostOutput {}).await? };
+    let lost = answer.parse()?;
     let Some(summary) = summary(&lost) else {
-        client.print_result(&answer, "no log, artifact or cache is lost", json)?;
+        output::print_result(&answer, "no log, artifact or cache is lost", json)?;
         return Ok(0);
     };
     if yes {
-        client.print_result(&answer, &format!("forgot {summary}"), json)?;
+        output::print_result(&answer, &format!("forgot {summary}"), json)?;
         return Ok(0);
     }
     if json { output::print_json(&answer) } else { list(&lost) }?;

@@ -6,12 +6,12 @@ use clap::Subcommand;
 use domain::NodeId;
 use serde_json::Value;
 
-use super::client::escaped;
 use super::failure::UNAVAILABLE;
 use super::pagination::ListFormat;
-use super::{Client, Failure, health, output, storage, table, times};
+use super::{Client, Failure, health, storage, table, times, output};
 use api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
 use api::page::Page;
+use api::operations::nodes::{ListNodes, GetNode, ListActors, GetCluster};
 
 /// Maximum number of repositories to name in one row.
 const MAX_LISTED_REPOS: usize = 5;
@@ -40,11 +40,11 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Failure> {
     if name.is_empty() {
         return Err(Failure::InvalidName { found: String::new() });
     }
-    let answer: Value = client.get(&format!("/v1/nodes/{}", escaped(name))).await?;
+    let answer = client.call(&GetNode { node: name.to_owned() }).await?;
     if json {
         return output::print_json(&answer);
     }
-    let node: NodeView = client.take(answer)?;
+    let node = answer.parse()?;
     let details = [
         ("takes no work", node.obstacles.join("\n")),
         ("disk", format!("{} reserved", node.reserved_disk())),
@@ -55,9 +55,9 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), Failure> {
 }
 
 async fn list_actors(client: &Client, json: bool) -> Result<u8, Failure> {
-    let actors: Value = client.get("/v1/actors").await?;
+    let actors = client.call(&ListActors {}).await?;
     let columns = ["name", "type", "state", "age", "restarts", "waiting", "last error"];
-    ListFormat { noun: "actors", columns: &columns, row: &actor_row }.list(client, actors, json)?;
+    ListFormat { noun: "actors", columns: &columns, row: &actor_row }.print(&actors, json)?;
     Ok(0)
 }
 
@@ -79,10 +79,10 @@ fn actor_row(actor: ActorView) -> Vec<String> {
 }
 
 pub async fn list(client: &Client, json: bool) -> Result<u8, Failure> {
-    let nodes: Value = client.get("/v1/nodes").await?;
-    ListFormat { noun: "nodes", columns: &COLUMNS, row: &row }.list(client, nodes.clone(), json)?;
+    let nodes = client.call(&ListNodes {}).await?;
+    ListFormat { noun: "nodes", columns: &COLUMNS, row: &row }.print(&nodes, json)?;
     if !json {
-        for node in client.take::<Page<NodeView>>(nodes)?.items {
+        for node in nodes.parse()?.items {
             node.obstacles
                 .iter()
                 .for_each(|why| output::notice(&format!("{} takes no work: {why}", node.name)));
@@ -120,13 +120,13 @@ pub fn state(node: &NodeView) -> &'static str {
 }
 
 pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {
-    let answer: Value = client.get("/v1/cluster").await?;
-    let cluster: ClusterView = client.take(answer.clone())?;
+    let answer = client.call(&GetCluster {}).await?;
+    let cluster = answer.parse()?;
     let code = if cluster.leader.is_some() { 0 } else { UNAVAILABLE };
     if json {
         return output::print_json(&answer).map(|()| code);
     }
-    let nodes: Page<NodeView> = client.get("/v1/nodes").await?;
+    let nodes = client.get(&ListNodes {}).await?;
     let names = NodeNames::from_nodes(&nodes.items);
     let leader = cluster.leader.as_deref().map(|id| names.display(Some(id)).to_owned());
     table::print_fields(&[
@@ -194,7 +194,7 @@ pub struct NodeNames(BTreeMap<String, String>);
 
 impl NodeNames {
     pub async fn fetch(client: &Client) -> Result<Self, Failure> {
-        let nodes: Page<NodeView> = client.get("/v1/nodes").await?;
+        let nodes = client.get(&ListNodes {}).await?;
         Ok(Self::from_nodes(&nodes.items))
     }
 

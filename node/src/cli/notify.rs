@@ -6,10 +6,10 @@ use clap::{ArgGroup, Args, Subcommand};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::client::escaped;
 use super::pagination::ListFormat;
-use super::{Client, Failure, input, output, table, times};
+use super::{Client, Failure, input, table, times, output};
 use api::dto::{NotifyOn, PutRule, RulePut, RuleTested, RuleView};
+use api::operations::notifications::{ListNotificationRules, PutNotificationRule, RemoveNotificationRule, TestNotificationRule};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -61,21 +61,21 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::Add(rule) => add(client, *rule, json).await?,
         Command::List => {
-            let rules: Value = client.get("/v1/notifications").await?;
+            let rules = client.call(&ListNotificationRules {}).await?;
             let columns =
                 ["name", "to", "on", "repos", "branches", "pending", "dropped", "last sent", "last error"];
             ListFormat { noun: "notification rules", columns: &columns, row: &row }
-                .list(client, rules, json)?;
+                .print(&rules, json)?;
         }
         Command::Remove { name } => {
-            let answer = client.call(Method::DELETE, &path(&name), &json!({})).await?;
-            client.print_result(&answer, &format!("rule {name} is removed"), json)?;
+            let answer = client.call(&RemoveNotificationRule { name: name.clone() }).await?;
+            output::print_result(&answer, &format!("rule {name} is removed"), json)?;
         }
         Command::Test { name } => {
-            let answer = client.call(Method::POST, &format!("{}/test", path(&name)), &json!({})).await?;
-            let RuleTested { sent, error } = client.take(answer.clone())?;
+            let answer = client.call(&TestNotificationRule { name: name.clone() }).await?;
+            let RuleTested { sent, error } = answer.parse()?;
             let result = error.map_or_else(|| "was accepted".to_owned(), |why| format!("failed: {why}"));
-            client.print_result(&answer, &format!("the test message of rule {name} {result}"), json)?;
+            output::print_result(&answer, &format!("the test message of rule {name} {result}"), json)?;
             return Ok(u8::from(!sent));
         }
     }
@@ -93,11 +93,11 @@ async fn add(client: &Client, rule: AddArgs, json: bool) -> Result<(), Failure> 
         secret: rule.secret_file.as_deref().map(input::read_secret_file).transpose()?,
         mail: rule.mail,
     };
-    let answer = client.call(Method::PUT, &path(&rule.name), &body).await?;
+    let answer = client.call_with(&PutNotificationRule { name: rule.name }, &body).await?;
     if json {
         return output::print_json(&answer);
     }
-    let RulePut { name, existed, secret } = client.take(answer)?;
+    let RulePut { name, existed, secret } = answer.parse()?;
     let done = if existed { "replaced" } else { "added" };
     output::notice(&format!("rule {name} is {done}; to try it: troupe notify test {name}"));
     if let Some(secret) = secret {
@@ -135,6 +135,3 @@ fn parse_trigger(text: &str) -> Result<NotifyOn, &'static str> {
     all.find(|on| trigger_name(*on).eq_ignore_ascii_case(text.trim())).ok_or("expected failure or recovery")
 }
 
-fn path(name: &str) -> String {
-    format!("/v1/notifications/{}", escaped(name))
-}

@@ -38,3 +38,9 @@ pub fn notice(text: &str) {
         let _ignored = writeln!(stderr, "{prefix}{}", table::sanitize(line));
     }
 }
+
+/// Prints the result of a change: as JSON, or as a sentence.
+pub fn print_result(result: &impl Serialize, sentence: &str, json: bool) -> Result<(), Failure> {
+if json { print_json(result) } else { print(sentence) }
+}
+

@@ -4,11 +4,11 @@ use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{Client, Failure, output, table};
-use api::page::Page;
+use super::{Client, Failure, table, output};
+use api::page::{self, Page};
+use super::client::{Reply};
+use api::Operation;
 
-/// Largest page that the API allows.
-const MAX_PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct Limit {
@@ -23,31 +23,19 @@ impl Default for Limit {
     }
 }
 
-/// Fetches the first entries that pass the filters, as `{"items": [...], "next": cursor or null}`.
-pub async fn fetch(
-    client: &Client,
-    path: &str,
-    filters: &[(&str, Option<&str>)],
-    Limit { limit }: Limit,
-) -> Result<Value, Failure> {
-    let mut items = Vec::<Value>::new();
-    let mut next = None::<String>;
-    loop {
-        let wanted = (limit - items.len() as u32).min(MAX_PAGE_SIZE).to_string();
-        let mut query = vec![("limit", wanted.as_str())];
-        query.extend(filters.iter().filter_map(|(name, value)| Some((*name, (*value)?))));
-        query.extend(next.as_deref().map(|cursor| ("cursor", cursor)));
-        let answer = client.send(Method::GET, path, |request| request.query(&query)).await?;
-        let page: Page<Value> = client.read(answer).await?;
-        let empty = page.items.is_empty();
-        items.extend(page.items);
-        items.truncate(limit as usize);
-        next = page.next;
-        if next.is_none() || empty || items.len() >= limit as usize {
-            return Ok(json!({ "items": items, "next": next }));
-        }
-    }
-}
+/// Fetches the first entries of a list as one page. `page_request` makes the operation for a limit and a cursor.
+pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(client: &Client, Limit { limit }: Limit, page_request: impl Fn(Option<usize>, Option<String>) -> O) -> Result<Reply<Page<T>>, Failure> {
+let (limit, mut items, mut next) = (limit as usize, Vec::new(), None);
+loop {
+let size = (limit - items.len()).min(page::MAX);
+let page = client.call(&page_request(Some(size), next)).await?.raw_page()?;
+let is_empty = page.items.is_empty();
+items.extend(page.items);
+items.truncate(limit);
+next = page.next;
+if next.is_none() || is_empty || items.len() >= limit {
+return Ok(Reply::new(json!(Page { items, next }), client.addr()));
+}}}
 
 /// How to show a list.
 pub struct ListFormat<'a, T> {
@@ -60,24 +48,10 @@ pub struct ListFormat<'a, T> {
 
 impl<T: DeserializeOwned> ListFormat<'_, T> {
     /// Prints a list. Says on the standard error if it is empty, or if there are more entries.
-    pub fn list(&self, client: &Client, list: Value, json: bool) -> Result<(), Failure> {
-        if json {
-            output::print_json(&list)?;
-        }
-        let more = !list["next"].is_null();
-        let count = list["items"].as_array().map_or(0, Vec::len);
-        if !json {
-            let page: Page<T> =
-                serde_json::from_value(list).map_err(|error| client.bad_answer(error.to_string()))?;
-            if page.items.is_empty() {
-                output::notice(&format!("no {}", self.noun));
-            } else {
-                table::print(self.columns, page.items.into_iter().map(self.row))?;
-            }
-        }
-        if more {
-            output::notice(&format!("there are more than these {count}; use --limit N to see N"));
-        }
-        Ok(())
-    }
-}
+pub fn print(&self, list: &Reply<Page<T>>, json: bool) -> Result<(), Failure> {
+let Page { items, next } = list.raw_page()?;
+if json { output::print_json(list)?; } else if items.is_empty() { output::notice(&format!("no {}", self.noun)); } else {
+table::print(self.columns, list.parse()?.items.into_iter().map(self.row))?; }
+if next.is_some() { output::notice(&format!("there are more than these {}; use --limit N to see N", items.len())); }
+Ok(())
+}}

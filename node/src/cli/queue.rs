@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 use reqwest::Method;
 use serde_json::Value;
 
-use super::{Client, Failure, output, policy_file, table, times};
+use super::{Client, Failure, policy_file, table, times, output};
 use api::dto::{PolicyPut, QueuePolicy, QueueView, TurnView};
 use api::page;
+use api::operations::queue::{GetQueue};
+use api::operations::policy::{GetQueuePolicy, PutQueuePolicy};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -48,11 +50,11 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
 }
 
 async fn show(client: &Client, limit: u16, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.get(&format!("/v1/queue?limit={limit}")).await?;
+    let answer = client.call(&GetQueue { limit: Some(limit.into()) }).await?;
     if json {
         return output::print_json(&answer);
     }
-    let queue: QueueView = client.take(answer)?;
+    let queue = answer.parse()?;
     table::print_fields(&[
         ("queued", queue.queued.to_string()),
         ("aging", queue.aging()),
@@ -86,19 +88,19 @@ fn row(TurnView { job, share, position, .. }: &TurnView) -> Vec<String> {
 }
 
 async fn print_policy(client: &Client, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.get("/v1/queue/policy").await?;
+    let answer = client.call(&GetQueuePolicy {}).await?;
     if json {
         return output::print_json(&answer);
     }
-    let policy: QueuePolicy = client.take(answer)?;
+    let policy = answer.parse()?;
     let text = toml::to_string(&policy).map_err(|error| client.bad_answer(error.to_string()))?;
     text.lines().try_for_each(output::print)
 }
 
 async fn set_policy(client: &Client, file: &Path, json: bool) -> Result<(), Failure> {
-    let answer = client.call(Method::PUT, "/v1/queue/policy", &policy_file::read(file)?).await?;
-    for warning in client.take::<PolicyPut>(answer.clone())?.warnings {
+    let answer = client.call_with(&PutQueuePolicy {}, &policy_file::read(file)?).await?;
+    for warning in answer.parse()?.warnings {
         output::notice(&format!("warning: {warning}"));
     }
-    client.print_result(&answer, "the queue's policy is replaced", json)
+    output::print_result(&answer, "the queue's policy is replaced", json)
 }

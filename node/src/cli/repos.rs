@@ -7,11 +7,11 @@ use domain::RepoName;
 use reqwest::Method;
 use serde_json::json;
 
-use super::client::escaped;
 use super::failure::REFUSED;
 use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, confirm_removal, input, output, table, times};
-use api::dto::{PutRepo, PutStatuses, RepoPut, RepoView};
+use super::{Client, Failure, confirm_removal, input, table, times, output};
+use api::dto::{self, PutStatuses, RepoPut, RepoView};
+use api::operations::repos::{ListRepos, GetRepo, PutRepo, RemoveRepo};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -130,7 +130,7 @@ pub struct AddArgs {
 }
 
 impl AddArgs {
-    fn body(self) -> Result<PutRepo, Failure> {
+    fn body(self) -> Result<dto::PutRepo, Failure> {
         let file = |path: &Option<PathBuf>| path.as_deref().map(input::read_secret_file).transpose();
         let statuses = match (self.status_api, self.status_forge) {
             (Some(api_url), Some(forge)) => {
@@ -139,7 +139,7 @@ impl AddArgs {
             _ => self.no_status.then_some(None),
         };
         let cleared = self.anonymous.then_some(None);
-        Ok(PutRepo {
+        Ok(dto::PutRepo {
             clone_url: self.clone_url,
             webhook_secret: self.secret,
             labels: (self.no_label || !self.label.is_empty()).then_some(self.label),
@@ -176,11 +176,12 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             {
                 return Ok(REFUSED);
             }
-            let answer = client.call(Method::PUT, &at(&name), &body).await?;
-            let done = if answer["existed"] == true { "changed" } else { "added" };
+            let answer = client.call_with(&PutRepo { repo: name.to_string() }, &body).await?;
+            let RepoPut { existed, dropped_secrets, replaced, .. } = answer.parse()?;
+let done = if existed { "changed" } else { "added" };
             let hooks = format!("send its webhooks to /v1/hooks/{name} on any node");
-            client.print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;
-            let RepoPut { dropped_secrets, replaced, .. } = client.take(answer)?;
+            output::print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;
+            
             if replaced {
                 output::notice(
                     "the new URL leads to another repository, which starts without the old one's variables, \
@@ -189,7 +190,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
             let lists = [&body.protected_refs, &body.submodules, &body.shares_actions_with];
             if !json && (body.shares_actions == Some(true) || lists.iter().any(|list| list.is_some())) {
-                table::print_fields(&rights_fields(&client.get(&at(&name)).await?))?;
+                table::print_fields(&rights_fields(&client.get(&GetRepo { repo: name.to_string() }).await?))?;
             }
             if !dropped_secrets.is_empty() {
                 output::notice(&format!(
@@ -199,11 +200,11 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
         }
         Command::Show { name } if json => {
-            output::print_json(&client.get::<serde_json::Value>(&at(&name)).await?)?
+            output::print_json(&client.call(&GetRepo { repo: name.to_string() }).await?)?
         }
-        Command::Show { name } => show(&client.get(&at(&name)).await?)?,
+        Command::Show { name } => show(&client.get(&GetRepo { repo: name.to_string() }).await?)?,
         Command::List { limit } => {
-            let list = pagination::fetch(client, "/v1/repos", &[], limit).await?;
+            let list = pagination::fetch(client, limit, |limit, cursor| ListRepos { limit, cursor }).await?;
             let columns = ["name", "clone_url", "cloned_with", "statuses", "labels", "age"];
             let row = |repo: RepoView| {
                 let labels = table::or_dash(Some(&repo.labels.join(",")));
@@ -211,14 +212,14 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 let age = times::age(Some(repo.created_at));
                 vec![repo.name, repo.clone_url, repo.cloned_with, statuses, labels, age]
             };
-            ListFormat { noun: "repositories", columns: &columns, row: &row }.list(client, list, json)?;
+            ListFormat { noun: "repositories", columns: &columns, row: &row }.print(&list, json)?;
         }
         Command::Remove { name, yes } => {
             if !yes && !json && !confirm_removal::confirm_repo(client, &name).await? {
                 return Ok(REFUSED);
             }
-            let answer = client.call(Method::DELETE, &at(&name), &json!({})).await?;
-            client.print_result(&answer, &format!("repository {name} is removed; its runs stay"), json)?;
+            let answer = client.call(&RemoveRepo { repo: name.to_string() }).await?;
+            output::print_result(&answer, &format!("repository {name} is removed; its runs stay"), json)?;
         }
     }
     Ok(0)
@@ -271,8 +272,3 @@ fn rights_fields(repo: &RepoView) -> [(&'static str, String); 3] {
     ]
 }
 
-/// Returns the API path of a repository. Its name is one escaped segment, so that no part of it can be taken
-/// for another path.
-pub(super) fn at(name: &RepoName) -> String {
-    format!("/v1/repos/{}", escaped(name.as_str()))
-}

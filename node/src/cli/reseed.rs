@@ -13,11 +13,12 @@ use raft_store::backup::NODE_FILES;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::client::escaped;
-use super::{Client, Failure, join};
+use super::{Client, Failure, join, output};
 use crate::config::Config;
 use crate::server::{self, Error};
 use api::dto::{MemberView, NewToken, TokenMade, TokenRight};
+use api::operations::members::{ListMembers, RemoveMember};
+use api::operations::tokens::{CreateToken};
 
 /// After this many missed heartbeats, a node counts as stopped.
 const MISSED_HEARTBEATS: u64 = 5;
@@ -31,10 +32,10 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let lock = server::lock_data_dir(data)?;
     if let Some(old) = stopped_member(client, &config).await? {
-        client.call(Method::DELETE, &format!("/v1/cluster/members/{}", escaped(&old.id)), &json!({})).await?;
+        client.call(&RemoveMember { member: old.id }).await?;
     }
     let request = NewToken { name: name.clone(), right: TokenRight::Join, expires_in_seconds: None };
-    let token: TokenMade = client.take(client.call(Method::POST, "/v1/tokens", &request).await?)?;
+    let token = client.call_with(&CreateToken {}, &request).await?.parse()?;
     let ticket = token.token.parse().map_err(|why| Error::DataDir {
         path: data.clone(),
         source: std::io::Error::other(format!("cannot use the join token from the cluster: {why}")),
@@ -47,7 +48,7 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
          data is in {} and can be removed",
         aside.display()
     );
-    client.print_result(&json!({ "name": name, "set_aside": aside }), &words, json)?;
+    output::print_result(&json!({ "name": name, "set_aside": aside }), &words, json)?;
     Ok(0)
 }
 
@@ -67,8 +68,7 @@ async fn stopped_member(client: &Client, config: &Config) -> Result<Option<Membe
 }
 
 async fn member(client: &Client, name: &str) -> Result<Option<MemberView>, Failure> {
-    let list: Value = client.get("/v1/cluster/members").await?;
-    let members: Vec<MemberView> = client.take(list["items"].clone())?;
+    let members = client.get(&ListMembers {}).await?.items;
     Ok(members.into_iter().find(|member| member.name == name))
 }
 

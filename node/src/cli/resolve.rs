@@ -2,13 +2,14 @@
 
 use domain::{JobId, RunId};
 
-use super::client::escaped;
 use super::reference::{self, JobName, Reference, RunName};
 use super::target::{MAX_CANDIDATES, Target, list_candidates, list_jobs};
 use super::{Client, Failure, run_view};
 use api::dto::{JobView, RunView};
 use api::page::Page;
 use api::{Code, Problem};
+use api::operations::run_list::{ListRuns};
+use api::operations::runs::{GetRun};
 
 pub const RUN_HELP: &str = "Run: its id or the beginning of it, REPO#NUMBER, or the URL of its page";
 
@@ -39,10 +40,10 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
     let filter = match name {
         RunName::Id(id) => return Ok(*id),
         RunName::Numeric(number) => {
-            return client.parse_id(&client.get::<RunView>(&format!("/v1/runs/{number}")).await?.id);
+            return client.parse_id(&client.get(&GetRun { run: number.to_string() }).await?.id);
         }
-        RunName::Prefix(prefix) => format!("id={prefix}"),
-        RunName::Number(repo, number) => format!("repo={}&number={number}", escaped(repo.as_str())),
+        RunName::Prefix(prefix) => ListRuns { id: Some(prefix.clone()), ..ListRuns::default() },
+        RunName::Number(repo, number) => ListRuns { repo: Some(repo.to_string()), number: Some(*number), ..ListRuns::default() },
     };
     // One more than is listed tells whether there are others.
     let found = find_runs(client, &filter, MAX_CANDIDATES + 1).await?;
@@ -58,8 +59,8 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
 }
 
 /// Fetches the newest runs that pass a filter, which must be valid.
-pub async fn find_runs(client: &Client, filter: &str, limit: usize) -> Result<Vec<RunView>, Failure> {
-    match client.get::<Page<RunView>>(&format!("/v1/runs?{filter}&limit={limit}")).await {
+pub async fn find_runs(client: &Client, filter: &ListRuns, limit: usize) -> Result<Vec<RunView>, Failure> {
+    match client.get(&ListRuns { limit: Some(limit), ..filter.clone() }).await {
         Err(Failure::Problem(problem)) if problem.code == Code::Invalid => {
             Err(Failure::SearchUnsupported { addr: client.addr().to_owned(), why: problem.detail })
         }

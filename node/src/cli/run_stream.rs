@@ -5,6 +5,7 @@ use domain::{JobId, RunId};
 use super::event_stream::{EventStream, Notifier, ReconnectPolicy};
 use super::{Client, Failure, target};
 use api::dto::RunView;
+use api::operations::runs::{WatchRun};
 
 pub struct RunStream {
     client: Client,
@@ -15,7 +16,7 @@ impl RunStream {
     /// Follows an existing run.
     #[must_use]
     pub fn new(client: &Client, run: RunId, policy: ReconnectPolicy, notify: Notifier) -> Self {
-        let stream = EventStream::new(client, format!("/v1/runs/{run}/events"), policy, notify);
+        let stream = EventStream::new(client, &WatchRun { run: run.to_string() }, policy, notify);
         Self { client: client.clone(), stream }
     }
 

@@ -6,9 +6,10 @@ use domain::RunId;
 
 use super::{Client, Failure, output};
 use api::dto::{JobView, RunView};
+use api::operations::runs::{GetRun};
 
 pub async fn fetch(client: &Client, id: RunId) -> Result<RunView, Failure> {
-    client.get(&format!("/v1/runs/{id}")).await
+    client.get(&GetRun { run: id.to_string() }).await
 }
 
 /// Returns the exit code for an outcome: 0 for success or an open run, else 1.

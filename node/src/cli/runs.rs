@@ -14,9 +14,12 @@ use serde_json::{Value, json};
 use super::reference::{Reference, RunName};
 use super::resolve::{self, RUN_HELP, TargetArgs};
 use super::target::Target;
-use super::{Client, Failure, output, run_view, table, watch};
+use super::{Client, Failure, table, watch, output, run_view};
 use api::Problem;
 use api::dto::{JobView, RunMade, RunView};
+use api::operations::runs::{CancelRun, PauseRun, ResumeRun, ApproveRun, RerunRun};
+use super::client::{Reply};
+use api::Operation;
 pub use list::{ListArgs, list};
 pub use show::annotation_row;
 
@@ -78,8 +81,8 @@ pub enum Command {
 
 /// Names the jobs of a cancelled run that still run because of their conditions. Ignores errors, since the
 /// cancel itself succeeded.
-async fn report_remaining_jobs(client: &Client, run: &str) -> Result<(), Failure> {
-    let Ok(view) = client.get::<RunView>(&format!("/v1/runs/{run}")).await else { return Ok(()) };
+async fn report_remaining_jobs(client: &Client, run: RunId) -> Result<(), Failure> {
+    let Ok(view) = run_view::fetch(client, run).await else { return Ok(()) };
     let name = |job: &JobView| match job.form.as_str() {
         "undecided" => format!("{} (not decided yet)", job.key),
         _ => job.key.clone(),
@@ -95,11 +98,6 @@ async fn report_remaining_jobs(client: &Client, run: &str) -> Result<(), Failure
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
-    let change = async |run: &RunName, action: &str, result: &str| {
-        let id = resolve::run(client, run).await?;
-        let answer = client.call(Method::POST, &format!("/v1/runs/{id}/{action}"), &json!({})).await?;
-        client.print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
-    };
     match command {
         Command::List(args) => list(client, &args, json).await,
         Command::Show { run, steps } => {
@@ -109,21 +107,28 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             watch::run(client, resolve::run(client, &run).await?, json).await
         }
         Command::Watch { run: None, wait } => watch_head(client, Duration::from_secs(wait), json).await,
-        Command::Cancel { run, force } => {
-            let id = change(&run, if force { "cancel?force=true" } else { "cancel" }, "is being cancelled")
-                .await?;
+Command::Cancel { run, force } => {
+let cancel = |run| CancelRun { run, force: force.then_some(true) };
+let id = control(client, &run, cancel, "is being cancelled", json).await?;
             if !force && !json {
-                report_remaining_jobs(client, &id.to_string()).await?;
+                report_remaining_jobs(client, id).await?;
             }
             Ok(0)
         }
-        Command::Pause { run } => change(&run, "pause", "is being paused").await.map(|_| 0),
-        Command::Resume { run } => change(&run, "resume", "is resumed").await.map(|_| 0),
-        Command::Approve { run } => change(&run, "approve", "is approved").await.map(|_| 0),
+        Command::Pause { run } => control(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0),
+        Command::Resume { run } => control(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0),
+        Command::Approve { run } => control(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0),
         Command::Rerun { target, failed } => {
             rerun(client, target.resolve(client).await?.0, failed, json).await
         }
     }
+}
+
+/// Calls the operation that `operation` makes for the run's id, and prints "run ID `result`". Returns the id.
+async fn control<O: Operation<Body = ()>>(client: &Client, run: &RunName, operation: impl FnOnce(String) -> O, result: &str, json: bool) -> Result<RunId, Failure> {
+let id = resolve::run(client, run).await?;
+let answer = client.call(&operation(id.to_string())).await?;
+output::print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
 }
 
 /// Watches the runs of the checkout's commit, one after another. Returns 1 if any did not succeed.
@@ -142,25 +147,23 @@ async fn watch_head(client: &Client, wait: Duration, json: bool) -> Result<u8, F
 }
 
 async fn rerun(client: &Client, target: Target, failed: bool, json: bool) -> Result<u8, Failure> {
-    let query = match (target, failed) {
-        (Target::Run(_), false) => String::new(),
-        (Target::Run(_), true) => "?jobs=failed".to_owned(),
-        (Target::Job(job), false) => format!("?job={job}"),
+    let job = match (target, failed) { (Target::Run(_), _) => None, (Target::Job(job), false) => Some(job.to_string()),
         (Target::Job(_), true) => return Err(Problem::invalid("--failed", "needs a run, not a job").into()),
     };
-    let answer = client.call_once(&format!("/v1/runs/{}/rerun{query}", target.run()), &json!({})).await?;
-    print_new_run(client, answer, json)?;
+    let jobs = failed.then(|| "failed".to_owned());
+let answer = client.call(&RerunRun { run: target.run().to_string(), jobs, job }).await?;
+    print_new_run(&answer, json)?;
     Ok(0)
 }
 
 /// Prints the id of a new run.
-pub fn print_new_run(client: &Client, answer: Value, json: bool) -> Result<(), Failure> {
+pub fn print_new_run(answer: &Reply<RunMade>, json: bool) -> Result<(), Failure> {
     if json {
-        return output::print_json(&answer);
+        return output::print_json(answer);
     }
-    let made: RunMade = client.take(answer)?;
-    if made.duplicate {
+    let created = answer.parse()?;
+    if created.duplicate {
         output::notice("the key was used before; this is the run that it created");
     }
-    output::print(&made.id)
+    output::print(&created.id)
 }

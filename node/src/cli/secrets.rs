@@ -7,10 +7,9 @@ use domain::RepoName;
 use reqwest::Method;
 use serde_json::json;
 
-use super::client::escaped;
-use super::repos::at;
 use super::{Client, Failure, input, output};
-use api::dto::{PutSecret, SecretLimitsView, SecretNames};
+use api::dto::{self, SecretLimitsView, SecretNames};
+use api::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -87,7 +86,7 @@ impl Limits {
         if !self.unlimited && self.refs.is_empty() && self.event.is_empty() && self.workflow.is_empty() {
             return Ok(None);
         }
-        let mut all: SecretNames = client.get(&format!("{}/secrets{}", at(repo), scope.query())).await?;
+        let mut all = client.get(&ListSecrets { repo: repo.to_string(), environment: scope.environment.clone() }).await?;
         let known = all.limits.remove(name).filter(|_| !self.unlimited).unwrap_or_default();
         let or = |new: Vec<String>, known| if new.is_empty() { known } else { new };
         let (refs, events) = (or(self.refs, known.refs), or(self.event, known.events));
@@ -105,15 +104,10 @@ impl Limits {
 pub struct Scope {
     /// Use those of this environment. Only its jobs get them, after approval if it requires that.
     #[arg(long, value_name = "NAME")]
-    environment: Option<String>,
+    pub(super) environment: Option<String>,
 }
 
 impl Scope {
-    /// Returns the query for the API path; empty for the repository's own.
-    pub(super) fn query(&self) -> String {
-        self.environment.as_ref().map(|name| format!("?environment={}", escaped(name))).unwrap_or_default()
-    }
-
     /// Names the owner in words.
     pub(super) fn describe(&self, repo: &RepoName) -> String {
         match &self.environment {
@@ -131,14 +125,14 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 None => input::read_secret(std::io::stdin(), Path::new("-"))?,
             };
             warn_if_short(&name, &value);
-            let body = PutSecret {
+            let body = dto::PutSecret {
                 value: Some(value),
                 limits: limits.merge_with_stored(client, &repo, &name, &scope).await?,
             };
-            let answer = client.call(Method::PUT, &path(&repo, &name, &scope), &body).await?;
+            let answer = client.call_with(&put_secret(&repo, &name, &scope), &body).await?;
             let limits = body.limits.map(|limits| format!(" ({limits})")).unwrap_or_default();
-            let done = if answer["existed"] == true { "has a new value" } else { "is stored" };
-            client.print_result(
+            let done = if answer.parse()?.existed { "has a new value" } else { "is stored" };
+            output::print_result(
                 &answer,
                 &format!("the secret {name} of {} {done}{limits}", scope.describe(&repo)),
                 json,
@@ -147,21 +141,20 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Limit { repo, name, scope, limits } => {
             let limits = limits.merge_with_stored(client, &repo, &name, &scope).await?.unwrap_or_default();
             let done = format!("the secret {name} of {} is changed ({limits})", scope.describe(&repo));
-            let body = PutSecret { value: None, limits: Some(limits) };
-            client.print_result(
-                &client.call(Method::PUT, &path(&repo, &name, &scope), &body).await?,
+            let body = dto::PutSecret { value: None, limits: Some(limits) };
+            output::print_result(
+                &client.call_with(&put_secret(&repo, &name, &scope), &body).await?,
                 &done,
                 json,
             )?;
         }
         Command::List { repo, scope } => {
-            let answer: serde_json::Value =
-                client.get(&format!("{}/secrets{}", at(&repo), scope.query())).await?;
+            let answer = client.call(&ListSecrets { repo: repo.to_string(), environment: scope.environment }).await?;
             if json {
                 output::print_json(&answer)?;
                 return Ok(0);
             }
-            let SecretNames { names, limits } = client.take(answer)?;
+            let SecretNames { names, limits } = answer.parse()?;
             for name in names {
                 output::print(
                     &limits.get(&name).map_or(name.clone(), |limits| format!("{name}  ({limits})")),
@@ -169,8 +162,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
         }
         Command::Remove { repo, name, scope } => {
-            let answer = client.call(Method::DELETE, &path(&repo, &name, &scope), &json!({})).await?;
-            client.print_result(
+            let answer = client.call(&RemoveSecret { repo: repo.to_string(), secret: name.clone(), environment: scope.environment.clone() }).await?;
+            output::print_result(
                 &answer,
                 &format!("the secret {name} of {} is removed", scope.describe(&repo)),
                 json,
@@ -194,6 +187,8 @@ pub(super) fn warn_if_short(name: &str, value: &str) {
     }
 }
 
-fn path(repo: &RepoName, name: &str, scope: &Scope) -> String {
-    format!("{}/secrets/{}{}", at(repo), escaped(name), scope.query())
+
+fn put_secret(repo: &RepoName, name: &str, scope: &Scope) -> PutSecret {
+PutSecret { repo: repo.to_string(), secret: name.to_owned(), environment: scope.environment.clone() }
 }
+

@@ -3,14 +3,15 @@
 use common::text;
 use serde::de::DeserializeOwned;
 
-use super::client::escaped;
 use super::{Client, Failure};
 use api::Code;
 use api::dto::{NodeStorageView, StorageView};
+use api::operations::storage::{GetStorage, GetNodeStorage};
+use api::Operation;
 
 /// One line about all blobs.
 pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> {
-    let Some(all) = fetch_if_known::<StorageView>(client, "/v1/storage").await? else { return Ok(None) };
+    let Some(all) = fetch_if_known(client, &GetStorage {}).await? else { return Ok(None) };
     let mut line =
         format!("{}, {}", text::count(all.blobs as usize, "blob"), common::size::format(all.bytes));
     for (count, state) in [(all.under_replicated, "under-replicated"), (all.unavailable, "unavailable")] {
@@ -21,12 +22,9 @@ pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> 
     Ok(Some(line))
 }
 
-pub(super) fn path_of_node(node: &str) -> String {
-    format!("/v1/storage/nodes/{}", escaped(node))
-}
 
 pub(super) async fn fetch_node(client: &Client, node: &str) -> Result<NodeStorageView, Failure> {
-    Ok(fetch_if_known(client, &path_of_node(node)).await?.unwrap_or_default())
+    Ok(fetch_if_known(client, &GetNodeStorage { node: node.to_owned() }).await?.unwrap_or_default())
 }
 
 /// Lists what only this node has. None if there is nothing.
@@ -42,8 +40,7 @@ pub(super) fn describe_output_counts(logs: u64, artifacts: u64, caches: u64) -> 
 }
 
 /// None from a node of release 0.1, and about a member that has never registered.
-async fn fetch_if_known<T: DeserializeOwned>(client: &Client, path: &str) -> Result<Option<T>, Failure> {
-    match client.get(path).await {
+async fn fetch_if_known<O>(client: &Client, operation: &O) -> Result<Option<O::Answer>, Failure> where O: Operation<Body = (), Answer: DeserializeOwned> { match client.get(operation).await {
         Err(Failure::Problem(problem)) if matches!(problem.code, Code::NoRoute | Code::NotFound) => Ok(None),
         answer => answer.map(Some),
     }

@@ -10,9 +10,11 @@ use serde_json::Value;
 
 use super::event_stream::{ReconnectPolicy, to_stderr};
 use super::run_stream::RunStream;
-use super::{Client, Failure, input, logs, output, runs};
+use super::{Client, Failure, input, logs, runs, output};
 use api::Problem;
 use api::dto::{RunMade, Submit};
+use api::operations::runs::{SubmitRun};
+use super::client::{ApiRequest};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -137,16 +139,15 @@ fn parse_env(text: &str) -> Result<(String, String), String> {
 
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     let body = args.job.body(args.script.unwrap_or_default())?;
-    // A random key makes it safe to send the request to the next node if one does not answer.
-    let key = args.key.unwrap_or_else(|| format!("troupe-{:032x}", rand::random::<u128>()));
-    let response = client.post_once("/v1/runs", &key, |request| request.json(&body)).await?;
-    let answer: Value = client.read(response).await?;
+let mut request = ApiRequest::with_body(&SubmitRun {}, &body)?;
+if let Some(key) = args.key { request = request.idempotency_key(key); }
+let answer = client.read::<RunMade>(client.send(&request).await?).await?;
     if !args.follow {
-        runs::print_new_run(client, answer, json)?;
+        runs::print_new_run(&answer, json)?;
         return Ok(0);
     }
-    let made: RunMade = client.take(answer)?;
-    let id = client.parse_id(&made.id)?;
+    let created = answer.parse()?;
+    let id = client.parse_id(&created.id)?;
     output::notice(&format!("run {id}"));
     let view = RunStream::for_new_run(client, id, ReconnectPolicy::default(), to_stderr()).next().await?;
     logs::follow_run(client, id, &view, json).await

@@ -76,11 +76,6 @@ pub fn job_status(job: &JobView) -> &str {
     job.outcome.as_deref().or(still).unwrap_or(&job.state)
 }
 
-/// Returns the API path below an attempt.
-#[must_use]
-pub fn path(attempt: AttemptId, rest: &str) -> String {
-    format!("/v1/attempts/{}/{}{rest}", attempt.job, attempt.number)
-}
 
 /// Maximum number of candidates to list in an error.
 pub const MAX_CANDIDATES: usize = 10;

@@ -7,8 +7,9 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::pagination::ListFormat;
-use super::{Client, Failure, output, times};
+use super::{Client, Failure, times, output};
 use api::dto::{NewToken, TokenMade, TokenRight, TokenView};
+use api::operations::tokens::{ListTokens, CreateToken, RevokeToken};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -37,29 +38,29 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::Create { name, right, expires_in } => {
             let body = NewToken { name, right, expires_in_seconds: expires_in };
-            let answer = client.call(Method::POST, "/v1/tokens", &body).await?;
+            let answer = client.call_with(&CreateToken {}, &body).await?;
             if json {
                 output::print_json(&answer)?;
             } else {
-                let made: TokenMade = client.take(answer)?;
-                output::notice(&format!("token {}; its secret is shown only now:", made.id));
+                let created = answer.parse()?;
+                output::notice(&format!("token {}; its secret is shown only now:", created.id));
                 if right == TokenRight::Join {
                     output::notice(
                         "on the new machine, run `troupe node --config node.toml --join TOKEN` with its own \
                          node.toml",
                     );
                 }
-                output::print(&made.token)?;
+                output::print(&created.token)?;
             }
         }
         Command::List => {
-            let list: Value = client.get("/v1/tokens").await?;
+            let list = client.call(&ListTokens {}).await?;
             let columns = ["id", "name", "right", "age", "expires"];
-            ListFormat { noun: "tokens", columns: &columns, row: &row }.list(client, list, json)?;
+            ListFormat { noun: "tokens", columns: &columns, row: &row }.print(&list, json)?;
         }
         Command::Revoke { id } => {
-            let answer = client.call(Method::DELETE, &format!("/v1/tokens/{id}"), &json!({})).await?;
-            client.print_result(&answer, &format!("token {id} is revoked"), json)?;
+            let answer = client.call(&RevokeToken { token: id.to_string() }).await?;
+            output::print_result(&answer, &format!("token {id} is revoked"), json)?;
         }
     }
     Ok(0)

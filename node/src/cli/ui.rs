@@ -5,17 +5,18 @@ use serde_json::json;
 
 use super::reference::Reference;
 use super::target::Target;
-use super::{Client, Failure, output, resolve, run_view, times};
+use super::{Client, Failure, resolve, times, output, run_view};
 use api::dto::SignInLink;
+use api::operations::sessions::{CreateSignInLink};
 
 pub async fn run(client: &Client, target: Option<&Reference>, json: bool) -> Result<u8, Failure> {
     let next = match target {
         Some(reference) => format!("?next={}", page_path(client, reference).await?),
         None => String::new(),
     };
-    let link: SignInLink = client.take(client.call(Method::POST, "/v1/sign-in-links", &json!({})).await?)?;
+    let link = client.get(&CreateSignInLink {}).await?;
     let url = format!("{}{}{next}", client.addr(), link.path);
-    client.print_result(&json!({ "url": url, "expires_at": link.expires_at }), &url, json)?;
+    output::print_result(&json!({ "url": url, "expires_at": link.expires_at }), &url, json)?;
     if !json {
         let expires = times::relative(Some(link.expires_at));
         output::notice(&format!("the link signs in once, with your token's right, and expires {expires}"));

@@ -5,12 +5,11 @@ use domain::RepoName;
 use reqwest::Method;
 use serde_json::json;
 
-use super::client::escaped;
-use super::repos::at;
 use super::secrets::Scope;
-use super::{Client, Failure, output, table};
-use api::dto::{PutVariable, VariableView};
+use super::{Client, Failure, table, output};
+use api::dto::{self, VariableView};
 use api::page::Page;
+use api::operations::variables::{ListVariables, PutVariable, RemoveVariable};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -46,29 +45,29 @@ pub enum Command {
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Set { repo, name, value, scope } => {
-            let answer =
-                client.call(Method::PUT, &path(&repo, &name, &scope), &PutVariable { value }).await?;
-            let done = if answer["existed"] == true { "has a new value" } else { "is stored" };
-            client.print_result(
+            let operation = PutVariable { repo: repo.to_string(), variable: name.clone(), environment: scope.environment.clone() };
+let answer = client.call_with(&operation, &dto::PutVariable { value }).await?;
+            let done = if answer.parse()?.existed { "has a new value" } else { "is stored" };
+            output::print_result(
                 &answer,
                 &format!("the variable {name} of {} {done}", scope.describe(&repo)),
                 json,
             )?;
         }
         Command::List { repo, scope } => {
-            let answer: serde_json::Value =
-                client.get(&format!("{}/variables{}", at(&repo), scope.query())).await?;
+            let answer = client.call(&ListVariables { repo: repo.to_string(), environment: scope.environment }).await?;
             if json {
                 output::print_json(&answer)?;
                 return Ok(0);
             }
-            let Page { items, .. }: Page<VariableView> = client.take(answer)?;
+            let items = answer.parse()?.items;
             let rows = items.into_iter().map(|variable| vec![variable.name, variable.value]);
             table::print(&["name", "value"], rows)?;
         }
         Command::Remove { repo, name, scope } => {
-            let answer = client.call(Method::DELETE, &path(&repo, &name, &scope), &json!({})).await?;
-            client.print_result(
+            let operation = RemoveVariable { repo: repo.to_string(), variable: name.clone(), environment: scope.environment.clone() };
+let answer = client.call(&operation).await?;
+            output::print_result(
                 &answer,
                 &format!("the variable {name} of {} is removed", scope.describe(&repo)),
                 json,
@@ -78,6 +77,3 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-fn path(repo: &RepoName, name: &str, scope: &Scope) -> String {
-    format!("{}/variables/{}{}", at(repo), escaped(name), scope.query())
-}

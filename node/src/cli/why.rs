@@ -4,12 +4,13 @@ use domain::{JobId, RepoName};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::client::escaped;
 use super::resolve::TargetArgs;
 use super::submit::JobArgs;
 use super::target::Target;
-use super::{Client, Failure, jobs, output, run_view, table, times};
+use super::{Client, Failure, jobs, table, times, output, run_view};
 use api::dto::{ExplanationView, PlanView, WhyView};
+use api::operations::queue::{ExplainJob, PlanJob};
+use super::client::{Reply};
 
 #[derive(Debug, clap::Args)]
 pub struct PlanArgs {
@@ -26,14 +27,13 @@ pub struct PlanArgs {
 pub async fn run(client: &Client, target: &TargetArgs, json: bool) -> Result<u8, Failure> {
     match target.resolve(client).await?.0 {
         Target::Job(id) if json => output::print_json(&fetch(client, id).await?)?,
-        Target::Job(id) => print_job(&client.take(fetch(client, id).await?)?)?,
+        Target::Job(id) => print_job(&fetch(client, id).await?.parse()?)?,
         run => explain_run(client, run, json).await?,
     }
     Ok(0)
 }
 
-async fn fetch(client: &Client, job: JobId) -> Result<Value, Failure> {
-    client.get(&format!("/v1/jobs/{job}/why")).await
+async fn fetch(client: &Client, job: JobId) -> Result<Reply<WhyView>, Failure> { client.call(&ExplainJob { job: job.to_string() }).await
 }
 
 async fn explain_run(client: &Client, target: Target, json: bool) -> Result<(), Failure> {
@@ -44,7 +44,7 @@ async fn explain_run(client: &Client, target: Target, json: bool) -> Result<(), 
     if json {
         return output::print_json(&json!({ "items": answers, "next": null }));
     }
-    match client.take::<Vec<WhyView>>(answers.into())?.as_slice() {
+    match answers.iter().map(Reply::parse).collect::<Result<Vec<_>, _>>()?.as_slice() {
         [] => output::print(&format!(
             "no job of this run waits; to see how they ended: troupe run show {}",
             run.id
@@ -106,10 +106,10 @@ fn print_with_queue(mut fields: Vec<(&str, String)>, queue: &ExplanationView) ->
 
 /// Returns the exit code: 1 if the job would wait or be refused.
 pub async fn plan(client: &Client, args: PlanArgs, json: bool) -> Result<u8, Failure> {
-    let query = args.repo.map(|repo| format!("?repo={}", escaped(repo.as_str()))).unwrap_or_default();
+    let operation = PlanJob { repo: args.repo.map(|repo| repo.to_string()) };
     let body = args.job.body(args.script.unwrap_or_else(|| "true".to_owned()))?;
-    let answer = client.call(Method::POST, &format!("/v1/queue/plan{query}"), &body).await?;
-    let plan: PlanView = client.take(answer.clone())?;
+    let answer = client.call_with(&operation, &body).await?;
+    let plan = answer.parse()?;
     let (result, reason, code) = match plan.refusal {
         Some(refusal) => ("the job would be refused", refusal, 1),
         None if plan.code == "ready" => ("the job could start now", plan.reason, 0),

@@ -7,9 +7,10 @@ use domain::RepoName;
 use serde_json::Value;
 
 use super::lint::{self, Format};
-use super::{Client, Failure, dispatches, output, plan, repos, table, times};
+use super::{Client, Failure, dispatches, plan, repos, table, times, output};
 use api::dto::{InputView, ScheduleView, WorkflowView};
 use api::page::Page;
+use api::operations::repos::{ListWorkflows};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -62,11 +63,11 @@ pub async fn run(
 }
 
 async fn list(client: &Client, repo: &RepoName, json: bool) -> Result<(), Failure> {
-    let answer: Value = client.get(&format!("{}/workflows", repos::at(repo))).await?;
+    let answer = client.call(&ListWorkflows { repo: repo.to_string() }).await?;
     if json {
         return output::print_json(&answer);
     }
-    let Page { items, .. }: Page<WorkflowView> = client.take(answer)?;
+    let items = answer.parse()?.items;
     if items.is_empty() {
         output::notice("no workflows; they are read at each push to the default branch");
         return Ok(());

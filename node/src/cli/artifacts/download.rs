@@ -15,12 +15,12 @@ use sha2::{Digest, Sha256};
 use storage::artifacts::{Cutter, next_in_zip};
 use tempfile::NamedTempFile;
 
-use crate::cli::client::escaped;
 use crate::cli::{Client, Failure, target};
 use api::Problem;
 use api::dto::ArtifactView;
+use api::operations::artifacts::{ReadArtifactZip, ReadArtifact};
+use crate::cli::client::{ApiRequest};
 
-const ZIP: &str = "/artifacts.zip";
 
 pub struct DownloadRequest {
     pub attempt: AttemptId,
@@ -47,7 +47,7 @@ pub async fn download_files(
         let mut zip = None;
         // Nodes of release 0.1 list no modes and serve no zips.
         if are_whole_artifacts && files[0].1.mode.is_some() {
-            let response = get(client, attempt, ZIP, &files[0].1.name).await?;
+            let response = request_zip(client, attempt, &files[0].1.name).await?;
             zip = Some(Cutter::new(response.bytes_stream().map_err(io::Error::other).boxed()));
         }
         for (path, listed) in files {
@@ -82,7 +82,7 @@ pub async fn save_zip(
         return Err(Failure::FileExists { path: to.to_owned() });
     }
     let mut file = create_temporary(to.parent().unwrap_or(to), None)?;
-    let mut response = get(client, attempt, ZIP, name).await?;
+    let mut response = request_zip(client, attempt, name).await?;
     while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(&error))? {
         file.write_all(&bytes)?;
     }
@@ -90,9 +90,14 @@ pub async fn save_zip(
     persist(file, to, force).map(|()| size)
 }
 
-async fn get(client: &Client, attempt: AttemptId, rest: &str, name: &str) -> Result<Response, Failure> {
-    let named = (!name.is_empty()).then_some([("name", name)]);
-    client.send(Method::GET, &target::path(attempt, rest), |request| request.query(&named)).await
+async fn request_zip(client: &Client, attempt: AttemptId, name: &str) -> Result<Response, Failure> {
+let zip = ReadArtifactZip { job: attempt.job.to_string(), number: attempt.number, name: name_parameter(name) };
+client.send(&ApiRequest::new(&zip)).await
+}
+
+/// The files of `x-troupe.artifacts` have the empty name, and are requested without one.
+fn name_parameter(name: &str) -> Option<String> {
+(!name.is_empty()).then(|| name.to_owned())
 }
 
 /// The umask applies, as for any file that a command creates.
@@ -124,9 +129,8 @@ struct PartialFile<'a> {
 
 impl PartialFile<'_> {
     async fn fetch(&mut self, client: &Client, attempt: AttemptId) -> Result<(), Failure> {
-        let parts: Vec<_> = self.listed.path.split('/').map(escaped).collect();
-        let path = format!("/artifacts/{}", parts.join("/"));
-        let mut response = get(client, attempt, &path, &self.listed.name).await?;
+let file = ReadArtifact { job: attempt.job.to_string(), number: attempt.number, path: self.listed.path.clone(), name: name_parameter(&self.listed.name) };
+let mut response = client.send(&ApiRequest::new(&file)).await?;
         while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(&error))? {
             self.write(&bytes)?;
         }

@@ -10,9 +10,10 @@ use super::options::{NumberList, parse_list};
 use super::phases::{self, TimedJob};
 use super::rounds::{Measurements, rounds};
 use super::statistics::{Latencies, Summary, format_figure, per_second, ratio};
-use crate::cli::{Client, Failure, output, table};
+use crate::cli::{Client, Failure, table, output};
 use api::dto::{NodeView, Submit};
 use api::page::Page;
+use api::operations::nodes::{ListNodes};
 
 const MAX_AT_ONCE: usize = 64;
 /// Number of failures to print with their reasons. All are counted.
@@ -134,7 +135,7 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
 
 /// Returns how many jobs of this size fit on all nodes together.
 async fn capacity(client: &Client, args: &Args) -> Result<usize, Failure> {
-    let nodes: Page<NodeView> = client.get("/v1/nodes").await?;
+    let nodes = client.get(&ListNodes {}).await?;
     let fit = |node: &NodeView| {
         let cpu = node.cpu_millis / args.cpu_millis;
         u32::from(node.slots).min(cpu).min(node.memory_mib / args.memory_mib) as usize

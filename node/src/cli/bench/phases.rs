@@ -11,9 +11,11 @@ use domain::{JobId, RunId};
 use crate::cli::event_stream::ReconnectPolicy;
 use crate::cli::run_stream::RunStream;
 
-use crate::cli::target::{path, select_attempt};
+use crate::cli::target::select_attempt;
 use crate::cli::{Client, Failure, times};
 use api::dto::{AttemptView, JobView, RunMade, Submit};
+use api::operations::jobs::{GetAttempt};
+use api::operations::runs::{SubmitRun};
 
 /// The names of the phases, in order.
 pub const NAMES: [&str; 7] = [
@@ -53,12 +55,10 @@ pub async fn run(client: &Client, work: &Submit) -> Result<TimedJob, String> {
 
 async fn follow(client: &Client, work: &Submit) -> Result<TimedJob, Failure> {
     let (sent_at, since) = (times::now(), Instant::now());
-    let key = format!("bench-{:032x}", rand::random::<u128>());
-    let response = client.post_once("/v1/runs", &key, |request| request.json(work)).await?;
-    let log: RunMade = client.read(response).await?;
+let created = client.call_with(&SubmitRun {}, work).await?.parse()?;
     let answered = since.elapsed();
     let run: RunId =
-        log.id.parse().map_err(|_| client.bad_answer(format!("{:?} is not a run's id", log.id)))?;
+        created.id.parse().map_err(|_| client.bad_answer(format!("{:?} is not a run's id", created.id)))?;
     let mut events = RunStream::for_new_run(client, run, ReconnectPolicy::default(), Arc::new(|_| {}));
     let mut view = events.finished().await?;
     let (latency, seen_at) = (since.elapsed(), times::now());
@@ -68,7 +68,7 @@ async fn follow(client: &Client, work: &Submit) -> Result<TimedJob, Failure> {
 
 async fn fetch_attempt(client: &Client, timed: &TimedJob) -> Result<AttemptView, Failure> {
     let id = select_attempt(JobId { run: timed.run, index: 0 }, &timed.job, None)?;
-    client.get(&path(id, "")).await
+    client.get(&GetAttempt { job: id.job.to_string(), number: id.number }).await
 }
 
 /// Returns the length of each phase in [`NAMES`], or `None` where the cluster recorded no time.

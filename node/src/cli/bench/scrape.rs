@@ -8,6 +8,7 @@ use reqwest::Method;
 use serde::Serialize;
 
 use crate::cli::{Client, Failure};
+use crate::cli::client::{ApiRequest};
 
 /// All series of a node at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -34,7 +35,7 @@ pub struct MetricChange {
 
 pub async fn fetch(url: &str) -> Result<Samples, Failure> {
     let client = Client::new(&[url.to_owned()], "")?;
-    let answer = client.send(Method::GET, "", |request| request).await?;
+    let answer = client.send(&ApiRequest::for_address()).await?;
     let text = answer.text().await.map_err(|error| client.broken_connection(&error))?;
     Ok(Samples::parse(&text))
 }

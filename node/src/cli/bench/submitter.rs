@@ -13,6 +13,9 @@ use super::workload::KeyedSubmit;
 use crate::cli::{Client, Failure};
 use api::dto::RunMade;
 use api::{Code, Problem};
+use api::operations::probes::{Health};
+use api::operations::runs::{SubmitRun, CancelRun};
+use crate::cli::client::{ApiRequest};
 
 /// Wait after a refusal without Retry-After.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -97,7 +100,7 @@ impl Submitter {
     /// Fails if the node or a leader cannot be reached.
     pub async fn connect(&self) -> Result<(), Failure> {
         match self {
-            Self::Http(client) => client.send(Method::GET, "/healthz", |request| request).await.map(drop),
+            Self::Http(client) => client.send(&ApiRequest::new(&Health {})).await.map(drop),
             Self::Links(client) => {
                 let mut leadership = client.leadership();
                 let led = leadership.wait_for(|known| known.leader.is_some());
@@ -122,7 +125,7 @@ impl Submitter {
     pub async fn cancel(&self, run: RunId) -> Result<(), Failure> {
         match self {
             Self::Http(client) => {
-                client.call(Method::POST, &format!("/v1/runs/{run}/cancel"), &json!({})).await.map(drop)
+                client.call(&CancelRun { run: run.to_string(), force: None }).await.map(drop)
             }
             Self::Links(client) => {
                 let committed = client
@@ -147,7 +150,7 @@ impl Submitter {
 async fn over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
     let run = NewRun { id: RunId::from_parts(api::now(), rand::random()), ..(*keyed.run).clone() };
     let command = Command::SubmitRun {
-        digest: Sha256::digest(keyed.body.as_bytes()).into(),
+        digest: Sha256::digest(&keyed.body).into(),
         key: keyed.key.clone(),
         sender: "bench".to_owned(),
         run,
@@ -181,17 +184,15 @@ async fn over_http(client: &Client, keyed: &KeyedSubmit) -> Result<RunId, Submit
         };
         SubmitError { what: what.to_owned(), outcome_unknown: true, wait: RETRY_DELAY }
     };
-    let with = |request: RequestBuilder| {
-        request.header(header::CONTENT_TYPE, "application/json").body(keyed.body.to_string())
-    };
+let request = ApiRequest::with_encoded_body(&SubmitRun {}, keyed.body.clone()).idempotency_key(keyed.key.clone());
     let response =
-        client.try_once("/v1/runs", &keyed.key, with).await.map_err(|failure| no_answer(&failure))?;
+        client.send_unchecked(&request).await.map_err(|failure| no_answer(&failure))?;
     let status = response.status();
     if !status.is_success() {
         return Err(refusal(status, response).await);
     }
-    let log: RunMade = client.read(response).await.map_err(|failure| no_answer(&failure))?;
-    log.id.parse().map_err(|_| no_answer(&client.bad_answer(log.id)))
+    let created: RunMade = client.read(response).await.and_then(|reply| reply.parse()).map_err(|failure| no_answer(&failure))?;
+    created.id.parse().map_err(|_| no_answer(&client.bad_answer(created.id)))
 }
 
 async fn refusal(status: StatusCode, response: Response) -> SubmitError {

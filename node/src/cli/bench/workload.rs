@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::NewRun;
+use bytes::Bytes;
 
 use super::disk::RECORD_BYTES;
-use crate::cli::Failure;
+use crate::cli::{Failure};
 use api::dto::Submit;
 
 #[derive(Debug, Clone)]
 pub struct Workload {
-    body: Arc<str>,
+    body: Bytes,
     run: Arc<NewRun>,
     /// Prefix of every key, so that no two benches use the same key.
     prefix: Arc<str>,
@@ -23,7 +24,7 @@ pub struct Workload {
 pub struct KeyedSubmit {
     pub key: String,
     /// The body for HTTP.
-    pub body: Arc<str>,
+    pub body: Bytes,
     /// The run that the API makes of that body. Each submit gets its own id.
     pub run: Arc<NewRun>,
 }

@@ -18,8 +18,9 @@ use crate::cli::interrupts::Interrupts;
 use crate::cli::logs::reader::LogReader;
 use crate::cli::run_stream::RunStream;
 use crate::cli::target::{Target, job_status};
-use crate::cli::{Client, Failure, output, times};
+use crate::cli::{Client, Failure, times, output, run_view};
 use api::dto::{JobView, RunView};
+use api::operations::runs::{CancelRun};
 
 pub struct FinishedRun {
     /// The finished run.
@@ -86,7 +87,7 @@ pub async fn follow(
         ended?;
     }
     // Fetch the run again: unlike events, this includes the annotations.
-    let run = client.get(&format!("/v1/runs/{id}")).await?;
+    let run = run_view::fetch(client, id).await?;
     Ok(FinishedRun { run, stuck })
 }
 
@@ -106,9 +107,7 @@ fn never_ended() -> Failure {
 }
 
 async fn cancel(client: &Client, run: RunId, force: bool) -> Result<(), Failure> {
-    let path = format!("/v1/runs/{run}/cancel?force={force}");
-    let _answer: Value = client.call(Method::POST, &path, &json!({})).await?;
-    Ok(())
+    client.call(&CancelRun { run: run.to_string(), force: Some(force) }).await.map(drop)
 }
 
 /// Prints a job's output, attempt by attempt, and how it ended.

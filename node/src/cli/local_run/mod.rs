@@ -26,13 +26,14 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::client::escaped;
 use super::interrupts::Interrupts;
 use super::lint::{self, Format};
-use super::repos::at;
 use super::{Failure, dispatches, input, output, plan, run_view, runs, table, times};
 use crate::config::Config;
-use api::dto::{PutRepo, PutSecret, PutVariable, RunView};
+use api::dto::{self, RunView};
+use api::operations::variables::{PutVariable};
+use api::operations::secrets::{PutSecret};
+use api::operations::repos::{PutRepo};
 use checkout::Checkout;
 use follow::FinishedRun;
 use git_server::GitServer;
@@ -213,12 +214,12 @@ async fn run_workflow(
             |path: &[&str]| workflow::contexts::of(&payload, &[&["repository"], path].concat());
         let name = Some(repository_field(&["full_name"])).filter(|name| name.contains('/'));
         let repo = &name.and_then(|name| name.parse().ok()).unwrap_or_else(|| checkout.name.clone());
-        let body = PutRepo {
+        let body = dto::PutRepo {
             clone_url: git_server.url.clone(),
             docker: Some(args.docker),
             forge_id: repository_field(&["id"]).parse().ok(),
             forge_owner_id: repository_field(&["owner", "id"]).parse().ok(),
-            ..PutRepo::default()
+            ..dto::PutRepo::default()
         };
         register(node, repo, body, secrets, &args.var).await?;
         let delivery = deliver(node, repo, event, &checkout.workflow).await?;
@@ -239,28 +240,27 @@ async fn run_workflow(
 async fn register(
     node: &NodeHandle,
     repo: &RepoName,
-    body: PutRepo,
+    body: dto::PutRepo,
     secrets: Vec<(String, String)>,
     variables: &[(String, String)],
 ) -> Result<(), Failure> {
     let client = &node.client;
-    let body = PutRepo {
+    let body = dto::PutRepo {
         webhook_secret: Some(format!("{:032x}", rand::random::<u128>())),
         approve_forks: Some(false),
         // The working tree is what is built.
         builds_merge: Some(false),
         ..body
     };
-    let _answer: Value = client.call(Method::PUT, &at(repo), &body).await?;
-    for (name, value) in secrets {
-        let path = format!("{}/secrets/{}", at(repo), escaped(&name));
-        let _answer: Value =
-            client.call(Method::PUT, &path, &PutSecret { value: Some(value), limits: None }).await?;
-    }
-    for (name, value) in variables {
-        let path = format!("{}/variables/{}", at(repo), escaped(name));
-        let _answer: Value = client.call(Method::PUT, &path, &PutVariable { value: value.clone() }).await?;
-    }
+client.call_with(&PutRepo { repo: repo.to_string() }, &body).await?;
+for (secret, value) in secrets {
+let operation = PutSecret { repo: repo.to_string(), secret, environment: None };
+client.call_with(&operation, &dto::PutSecret { value: Some(value), limits: None }).await?;
+}
+for (variable, value) in variables.iter().cloned() {
+let operation = PutVariable { repo: repo.to_string(), variable, environment: None };
+client.call_with(&operation, &dto::PutVariable { value }).await?;
+}
     Ok(())
 }
 

@@ -14,8 +14,11 @@ use super::sink::Sink;
 use crate::cli::event_stream::{EventStream, ReconnectPolicy, Retries, to_stderr};
 use crate::cli::run_stream::RunStream;
 use crate::cli::sse::{Event, Parser};
-use crate::cli::{Client, Failure, output, target};
+use crate::cli::{Client, Failure, target, output};
 use api::dto::{AttemptView, StepEvent};
+use api::operations::jobs::{GetAttempt};
+use api::operations::logs::{ReadLog};
+use crate::cli::client::{ApiRequest};
 
 /// Reads the output of attempts and writes it to a sink.
 pub struct LogReader {
@@ -63,9 +66,9 @@ impl LogReader {
         let mut offset = from;
         let mut backoff = Retries::new(ReconnectPolicy::default(), to_stderr());
         loop {
-            let path = target::path(attempt, &format!("/log?from={offset}{}", self.query(attempt)));
+            let request = ApiRequest::new(&self.read_log(attempt, offset)).header("prefer", "events");
             let before = offset;
-            match self.client.send(Method::GET, &path, |request| request.header("prefer", "events")).await {
+            match self.client.send(&request).await {
                 Ok(response) => match self.write(attempt, response, &mut offset).await {
                     Err(failure) if failure.is_output_unreachable() => {
                         if offset > before {
@@ -83,8 +86,7 @@ impl LogReader {
         }
     }
 
-    fn query(&self, attempt: AttemptId) -> String {
-        self.selection.query(self.started.get() != Some(attempt.job))
+    fn read_log(&self, attempt: AttemptId, from: u64) -> ReadLog { self.selection.to_operation(attempt, from, self.started.get() != Some(attempt.job))
     }
 
     /// Writes one answer. A node of the first release sends text instead of events.
@@ -173,7 +175,7 @@ impl LogReader {
     async fn fetch_attempt(&self, attempt: AttemptId) -> Result<AttemptView, Failure> {
         let mut backoff = Retries::new(ReconnectPolicy::default(), to_stderr());
         loop {
-            match self.client.get(&target::path(attempt, "")).await {
+            match self.client.get(&GetAttempt { job: attempt.job.to_string(), number: attempt.number }).await {
                 Err(failure) if failure.is_temporary() => backoff.wait(failure).await?,
                 answer => return answer,
             }
@@ -194,8 +196,8 @@ impl LogReader {
 
     /// Writes the output from one stream.
     async fn read_stream(&self, attempt: AttemptId, offset: &mut u64) -> Result<StreamEnd, Failure> {
-        let path = target::path(attempt, &format!("/log?follow=true&from={offset}{}", self.query(attempt)));
-        let mut follow = EventStream::new(&self.client, path, ReconnectPolicy::default(), to_stderr())
+        let operation = ReadLog { follow: Some(true), ..self.read_log(attempt, *offset) };
+        let mut follow = EventStream::new(&self.client, &operation, ReconnectPolicy::default(), to_stderr())
             .fail_if_output_unreachable();
         // The id would take precedence over the last lines.
         if *offset > 0 && self.selection.tail.is_none() {

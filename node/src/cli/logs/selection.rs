@@ -2,8 +2,9 @@
 
 use chrono::{DateTime, Local, NaiveDateTime, TimeZone};
 use common::duration;
+use domain::AttemptId;
+use api::operations::logs::{ReadLog};
 
-use crate::cli::client::escaped;
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct LogSelection {
@@ -28,16 +29,10 @@ impl LogSelection {
         self.step.is_some() || self.since.is_some()
     }
 
-    /// The parameters that follow `from`. The last lines are searched only once, for the start.
-    pub fn query(&self, is_start: bool) -> String {
-        let parameters = [
-            self.step.as_ref().map(|step| format!("&step={}", escaped(step))),
-            self.since.map(|since| format!("&since={since}")),
-            self.tail.filter(|_| is_start).map(|lines| format!("&tail={lines}")),
-            self.timestamps.then(|| "&timestamps=true".to_owned()),
-        ];
-        parameters.into_iter().flatten().collect()
-    }
+/// Only the first request for a job asks for its last lines. Later ones continue at `from`.
+pub fn to_operation(&self, attempt: AttemptId, from: u64, is_first: bool) -> ReadLog {
+ReadLog { job: attempt.job.to_string(), number: attempt.number, from: Some(from), step: self.step.clone(), since: self.since, tail: self.tail.filter(|_| is_first), timestamps: self.timestamps.then_some(true), ..ReadLog::default() }
+}
 }
 
 /// Parses an age or a time into milliseconds since 1970.

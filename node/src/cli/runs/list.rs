@@ -6,6 +6,7 @@ use crate::cli::pagination::{self, Limit, ListFormat};
 use crate::cli::run_view::{branch, label, status};
 use crate::cli::{Client, Failure, table, times};
 use api::dto::RunView;
+use api::operations::run_list::{ListRuns};
 
 /// Longest title to show on a terminal, in characters.
 const MAX_TITLE: usize = 40;
@@ -42,17 +43,8 @@ pub struct ListArgs {
 }
 
 pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {
-    let filters = [
-        ("repo", args.repo.as_deref()),
-        ("outcome", args.outcome.as_deref()),
-        ("branch", args.branch.as_deref()),
-        ("event", args.event.as_deref()),
-        ("sender", args.sender.as_deref()),
-        ("workflow", args.workflow.as_deref()),
-        ("commit", args.commit.as_deref()),
-        ("search", args.search.as_deref()),
-    ];
-    let list = pagination::fetch(client, "/v1/runs", &filters, args.limit).await?;
+let page_request = |limit, cursor| ListRuns { limit, cursor, repo: args.repo.clone(), outcome: args.outcome.clone(), branch: args.branch.clone(), event: args.event.clone(), sender: args.sender.clone(), workflow: args.workflow.clone(), commit: args.commit.clone(), search: args.search.clone(), ..ListRuns::default() };
+let list = pagination::fetch(client, args.limit, page_request).await?;
     let show = if std::io::stdout().is_terminal() {
         let columns = &["run", "outcome", "title", "workflow", "branch", "event", "took", "created"];
         ListFormat { noun: "runs", columns, row: &row_for_terminal }
@@ -60,7 +52,7 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
         let columns = &["id", "repo", "number", "workflow", "event", "outcome", "age", "took", "title"];
         ListFormat { noun: "runs", columns, row: &row_for_pipe }
     };
-    show.list(client, list, json)?;
+    show.print(&list, json)?;
     Ok(0)
 }
 

@@ -5,22 +5,24 @@ use serde_json::{Value, json};
 
 use crate::cli::nodes::NodeNames;
 use crate::cli::run_view::{exit_code, short_commit, suggest_next};
-use crate::cli::{Client, Failure, jobs, output, table, times};
+use crate::cli::{Client, Failure, jobs, table, times, output};
 use api::dto::{ActionView, AnnotationView, AttemptView, RunView};
 use api::page::Page;
+use api::operations::jobs::{ListAttempts};
+use api::operations::runs::{GetRun};
 
 pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result<u8, Failure> {
-    let mut answer: Value = client.get(&format!("/v1/runs/{id}")).await?;
-    let run: RunView = client.take(answer.clone())?;
+    let answer = client.call(&GetRun { run: id.to_string() }).await?;
+let (run, mut report) = (answer.parse()?, json!(answer));
     let mut all = Vec::new();
     for index in 0..if steps { run.jobs.len() } else { 0 } {
         let job = JobId { run: id, index: index as u16 };
-        let attempts: Page<AttemptView> = client.get(&format!("/v1/jobs/{job}/attempts")).await?;
-        answer["jobs"][index]["history"] = json!(attempts.items);
+        let attempts = client.get(&ListAttempts { job: job.to_string() }).await?;
+        report["jobs"][index]["history"] = json!(attempts.items);
         all.extend(attempts.items);
     }
     if json {
-        output::print_json(&answer)?;
+        output::print_json(&report)?;
         return Ok(exit_code(run.outcome.as_deref()));
     }
     print_details(&run, client.addr())?;

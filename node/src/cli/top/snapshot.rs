@@ -6,6 +6,12 @@ use crate::cli::{Client, Failure, times};
 use api::Code;
 use api::dto::{JobView, MemberRole, MemberView, NodeView, QueueView, RunView};
 use api::page::Page;
+use api::operations::nodes::{ListNodes};
+use api::operations::run_list::{ListRuns};
+use api::operations::jobs::{ListJobs};
+use api::operations::queue::{GetQueue};
+use api::operations::members::{ListMembers};
+use api::operations::runs::{GetRun};
 
 /// Maximum number of entries to fetch from each list.
 const LIMIT: usize = 100;
@@ -53,21 +59,22 @@ impl Snapshot {
 
     async fn fetch_from(client: &Client, run: Option<&str>) -> Result<Self, Failure> {
         let leader = fetch_leader(client).await?;
-        let mut nodes = client.get::<Page<NodeView>>("/v1/nodes").await?.items;
+        let mut nodes = client.get(&ListNodes {}).await?.items;
         nodes.sort_by(|a, b| (!a.lost, &a.name).cmp(&(!b.lost, &b.name)));
 
         let (mut queue, has_more_queued) = fetch_queued(client).await?;
         let (held, has_more_held) = fetch_newest_jobs(client, "held").await?;
         queue.extend(held);
 
-        let open: Page<RunView> = client.get(&format!("/v1/runs?outcome=open&limit={LIMIT}")).await?;
-        let mut runs = client.get::<Page<RunView>>(&format!("/v1/runs?limit={LIMIT}")).await?.items;
+        let newest = ListRuns { limit: Some(LIMIT), ..ListRuns::default() };
+let open = client.get(&ListRuns { outcome: Some("open".to_owned()), ..newest.clone() }).await?;
+        let mut runs = client.get(&newest).await?.items;
         let oldest = runs.last().map(|run| run.id.clone()).unwrap_or_default();
         runs.extend(open.items.into_iter().filter(|run| run.id < oldest));
         runs.sort_by_key(|run| run.outcome.is_some());
 
         let run = match run {
-            Some(id) => match client.get(&format!("/v1/runs/{id}")).await {
+            Some(id) => match client.get(&GetRun { run: id.to_owned() }).await {
                 Err(failure) if failure.is_not_found() => None,
                 run => Some(run?),
             },
@@ -89,7 +96,7 @@ impl Snapshot {
 
 /// Returns the queued jobs that are due first, and whether there are more.
 async fn fetch_queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> {
-    match client.get::<QueueView>(&format!("/v1/queue?limit={LIMIT}")).await {
+    match client.get(&GetQueue { limit: Some(LIMIT) }).await {
         // The node runs release 0.1.
         Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => {
             fetch_newest_jobs(client, "queued").await
@@ -102,13 +109,13 @@ async fn fetch_queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> 
 
 /// Returns the newest jobs in a state, the oldest of them first, and whether there are more.
 async fn fetch_newest_jobs(client: &Client, state: &str) -> Result<(Vec<JobView>, bool), Failure> {
-    let page: Page<JobView> = client.get(&format!("/v1/jobs?state={state}&limit={LIMIT}")).await?;
+    let page = client.get(&ListJobs { limit: Some(LIMIT), cursor: None, state: Some(state.to_owned()) }).await?;
     Ok((page.items.into_iter().rev().collect(), page.next.is_some()))
 }
 
-/// Returns the leader's id if the node reaches it. `/v1/cluster` would name the last known one, even if it is dead.
+/// Returns the leader's id if the node reaches it. `GetCluster` would name the last known one, even if it is dead.
 async fn fetch_leader(client: &Client) -> Result<Option<String>, Failure> {
-    let asked = client.get::<Page<MemberView>>("/v1/cluster/members");
+    let asked = client.get(&ListMembers {});
     let Ok(members) = tokio::time::timeout(LEADER_TIMEOUT, asked).await else { return Ok(None) };
     // Only an answer from the leader says how far behind members are.
     let leads = |member: &MemberView| member.role == MemberRole::Leader && member.behind.is_some();

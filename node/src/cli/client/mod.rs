@@ -1,4 +1,8 @@
-//! The HTTP client of the CLI. It talks to one API at any of several addresses.
+//! The typed client that all commands use. It takes paths and types from the API's declarations, and fails over
+//! between the addresses of several nodes.
+
+mod reply;
+mod request;
 
 use std::path::Path;
 use std::str::FromStr;
@@ -15,7 +19,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{Failure, input, output};
-use api::{Code, Problem};
+use api::{Code, Operation, Problem};
+use api::operations::probes::{Health};
+pub use reply::Reply;
+pub use request::ApiRequest;
 
 const DEFAULT_ADDR: &str = "127.0.0.1:7070";
 /// Time limit for opening a connection.
@@ -104,64 +111,35 @@ impl Client {
         self.addr_index.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Sends a request that `with` completes. An error from the API becomes a [`Failure::Problem`]. Tries the
-    /// next address if the request was certainly not carried out, and for a GET also if the connection broke.
-    pub async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        with: impl Fn(RequestBuilder) -> RequestBuilder,
-    ) -> Result<Response, Failure> {
-        let is_repeatable = method == Method::GET;
-        self.check_status(self.send_with_failover(is_repeatable, method, path, with).await?).await
-    }
+/// Calls an operation that takes no body, and parses its answer.
+pub async fn get<O>(&self, operation: &O) -> Result<O::Answer, Failure> where O: Operation<Body = (), Answer: DeserializeOwned> {
+self.call(operation).await?.parse()
+}
 
-    /// Like [`Client::send`], for a POST with an idempotency key. It is safe to send again.
-    pub async fn post_once(
-        &self,
-        path: &str,
-        key: &str,
-        with: impl Fn(RequestBuilder) -> RequestBuilder,
-    ) -> Result<Response, Failure> {
-        self.check_status(self.try_once(path, key, with).await?).await
-    }
+/// Calls an operation that takes no body.
+pub async fn call<O: Operation<Body = ()>>(&self, operation: &O) -> Result<Reply<O::Answer>, Failure> {
+self.read(self.send(&ApiRequest::new(operation)).await?).await
+}
 
-    /// Sends a POST with a JSON body and a new idempotency key, and returns the JSON answer.
-    pub async fn call_once(&self, path: &str, body: &impl Serialize) -> Result<Value, Failure> {
-        let key = format!("cli-{:032x}", rand::random::<u128>());
-        self.read(self.post_once(path, &key, |request| request.json(body)).await?).await
-    }
+pub async fn call_with<O: Operation<Body: Serialize>>(&self, operation: &O, body: &O::Body) -> Result<Reply<O::Answer>, Failure> {
+self.read(self.send(&ApiRequest::with_body(operation, body)?).await?).await
+}
 
-    /// Like [`Client::post_once`], but returns an error from the API as a normal response, with its status
-    /// and headers.
-    pub async fn try_once(
-        &self,
-        path: &str,
-        key: &str,
-        with: impl Fn(RequestBuilder) -> RequestBuilder,
-    ) -> Result<Response, Failure> {
-        self.send_with_failover(true, Method::POST, path, |request| {
-            with(request).header("idempotency-key", key)
-        })
-        .await
-    }
+/// Sends a request, and leaves the body of the answer to the caller. An error from the API becomes a
+/// [`Failure::Problem`].
+pub async fn send(&self, request: &ApiRequest) -> Result<Response, Failure> {
+self.check_status(self.send_unchecked(request).await?).await
+}
 
-    async fn send_with_failover(
-        &self,
-        is_repeatable: bool,
-        method: Method,
-        path: &str,
-        with: impl Fn(RequestBuilder) -> RequestBuilder,
-    ) -> Result<Response, Failure> {
-        // Refuse dot segments: the URL library resolves them, so the request would go to another path.
-        let names = path.split('?').next().unwrap_or_default().split('/');
-        if let Some(dots) = names.into_iter().find(|name| matches!(*name, "." | "..")) {
-            return Err(Failure::InvalidName { found: dots.to_owned() });
-        }
+/// Like [`Client::send`], but returns an error from the API as a normal response. Tries the next address if the
+/// request was certainly not carried out, or if it is safe to repeat.
+pub async fn send_unchecked(&self, request: &ApiRequest) -> Result<Response, Failure> {
+request.check_names()?;
+let is_repeatable = request.is_repeatable();
         let (mut tried, mut disk_full) = (Vec::new(), None);
         loop {
             let addr = self.addr().to_owned();
-            let mut request = self.http.request(method.clone(), format!("{addr}{path}"));
+            let mut request = request.build(&self.http, &addr);
             if !self.token.is_empty() {
                 request = request.bearer_auth(&self.token);
             }
@@ -170,7 +148,7 @@ impl Client {
             let why = if !is_repeatable && !is_last && self.is_frozen(&addr).await {
                 FROZEN_REASON.to_owned()
             } else {
-                match self.unless_frozen(with(request).send()).await {
+                match self.unless_frozen(request.send()).await {
                     Some(Ok(response)) if response.status() == StatusCode::INSUFFICIENT_STORAGE => {
                         disk_full = Some(response);
                         "its disk is full".to_owned()
@@ -217,7 +195,7 @@ impl Client {
     }
 
     async fn is_frozen(&self, addr: &str) -> bool {
-        let probe = self.http.get(format!("{addr}/healthz")).timeout(PROBE_TIMEOUT);
+        let probe = ApiRequest::new(&Health {}).build(&self.http, addr).timeout(PROBE_TIMEOUT);
         probe.send().await.is_err_and(|error| error.is_timeout())
     }
 
@@ -249,34 +227,19 @@ impl Client {
         }
     }
 
-    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.read(self.send(Method::GET, path, |request| request).await?).await
-    }
+/// Reads the JSON body of a response.
+pub async fn read<T>(&self, response: Response) -> Result<Reply<T>, Failure> {
+self.parse_reply(&response.bytes().await.map_err(|error| self.broken_connection(&error))?)
+}
 
-    /// Sends a JSON body and returns the JSON answer.
-    pub async fn call(&self, method: Method, path: &str, body: &impl Serialize) -> Result<Value, Failure> {
-        self.read(self.send(method, path, |request| request.json(body)).await?).await
-    }
-
-    /// Reads a response as JSON.
-    pub async fn read<T: DeserializeOwned>(&self, response: Response) -> Result<T, Failure> {
-        let bytes = response.bytes().await.map_err(|error| self.broken_connection(&error))?;
-        serde_json::from_slice(&bytes).map_err(|error| self.bad_answer(error.to_string()))
-    }
-
-    /// Converts a JSON answer to its type.
-    pub fn take<T: DeserializeOwned>(&self, answer: Value) -> Result<T, Failure> {
-        serde_json::from_value(answer).map_err(|error| self.bad_answer(error.to_string()))
-    }
+pub fn parse_reply<T>(&self, json: &[u8]) -> Result<Reply<T>, Failure> {
+let json = serde_json::from_slice(json).map_err(|error| self.bad_answer(error.to_string()))?;
+Ok(Reply::new(json, self.addr()))
+}
 
     /// Parses an id from an answer.
     pub fn parse_id<T: FromStr<Err = ParseIdError>>(&self, text: &str) -> Result<T, Failure> {
         text.parse().map_err(|error: ParseIdError| self.bad_answer(error.to_string()))
-    }
-
-    /// Prints the result of a change: the answer as JSON, or a sentence.
-    pub fn print_result(&self, answer: &Value, words: &str, json: bool) -> Result<(), Failure> {
-        if json { output::print_json(answer) } else { output::print(words) }
     }
 
     /// Makes a [`Failure::BadAnswer`] for the current address.
@@ -324,19 +287,6 @@ fn root_cause(error: &reqwest::Error) -> String {
     cause.to_string()
 }
 
-/// Escapes one segment of a path.
-#[must_use]
-pub fn escaped(part: &str) -> String {
-    let mut text = String::with_capacity(part.len());
-    for byte in part.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            text.push(char::from(byte));
-        } else {
-            text.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    text
-}
 
 #[cfg(test)]
 mod tests {
@@ -360,8 +310,8 @@ mod tests {
     async fn dot_segments_in_names_are_refused() {
         let client = Client::new(&["127.0.0.1:9".to_owned()], "token").unwrap();
         for name in ["..", "."] {
-            let path = format!("/v1/repos/app/variables/{}", escaped(name));
-            let failure = client.call(Method::DELETE, &path, &serde_json::json!({})).await.unwrap_err();
+let operation = api::operations::variables::RemoveVariable { repo: "app".to_owned(), variable: name.to_owned(), environment: None };
+let failure = client.call(&operation).await.unwrap_err();
             assert!(matches!(failure, Failure::InvalidName { .. }), "{failure}");
         }
     }
