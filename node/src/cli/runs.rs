@@ -7,6 +7,7 @@ mod show;
 use std::time::Duration;
 
 use clap::Subcommand;
+use domain::RunId;
 use common::duration;
 use reqwest::Method;
 use serde_json::{Value, json};
