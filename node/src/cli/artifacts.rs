@@ -6,16 +6,14 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use domain::{AttemptId, JobId, RunId};
-use reqwest::Method;
 use serde_json::json;
 use storage::artifacts::named::SUMMARY;
 
 use super::resolve::TargetArgs;
-use super::{Client, Failure, table, target, times, output, run_view};
+use super::{Client, Failure, output, run_view, table, target, times};
 use api::Problem;
 use api::dto::{ArtifactView, JobView, RunArtifactView};
-use api::page::Page;
-use api::operations::artifacts::{ListRunArtifacts, ListArtifacts};
+use api::operations::artifacts::{ListArtifacts, ListRunArtifacts};
 use common::duration;
 use download::save_zip;
 pub use download::{DownloadRequest, download_files};
@@ -204,12 +202,14 @@ pub async fn fetch_list(
     attempt: AttemptId,
     name: Option<&str>,
 ) -> Result<Vec<ArtifactView>, Failure> {
-let (job, name) = (attempt.job.to_string(), name.map(str::to_owned));
-let (mut request, mut all) = (ListArtifacts { job, number: attempt.number, name, cursor: None }, Vec::new());
-loop {
-let page = client.get(&request).await?;
+    let (job, name) = (attempt.job.to_string(), name.map(str::to_owned));
+    let (mut request, mut all) =
+        (ListArtifacts { job, number: attempt.number, name, cursor: None }, Vec::new());
+    loop {
+        let page = client.get(&request).await?;
         all.extend(page.items);
-        request.cursor = page.next; if request.cursor.is_none() {
+        request.cursor = page.next;
+        if request.cursor.is_none() {
             return Ok(all);
         }
     }

@@ -10,16 +10,16 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures::TryStreamExt;
 use raft_store::backup::{Backup, BackupError, Contents};
-use reqwest::{Method, Response};
+use reqwest::Response;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use super::{Client, Failure, lost_output, table, output};
+use super::client::ApiRequest;
+use super::{Client, Failure, lost_output, output, table};
 use api::archive::{Beside, surviving};
 use api::dto::LostOutputView;
-use api::operations::backup::{TakeBackup};
-use super::client::{ApiRequest};
+use api::operations::backup::TakeBackup;
 
 /// Exit code when some logs or files are missing from the backup.
 const INCOMPLETE: u8 = 1;

@@ -2,11 +2,10 @@
 
 use clap::Subcommand;
 use domain::RepoName;
-use reqwest::Method;
 
 use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, table, times, output};
-use api::dto::{CacheView, CachesRemoved};
+use super::{Client, Failure, output, table, times};
+use api::dto::CacheView;
 use api::operations::caches::{ListCaches, RemoveCaches};
 
 /// Selects caches of a repository.
@@ -42,16 +41,21 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::List { filter, limit } => {
             let CacheFilter { repo, key, scope } = filter;
-let request = ListCaches { repo: repo.to_string(), key, scope, ..ListCaches::default() };
-let list = pagination::fetch(client, limit, |limit, cursor| ListCaches { limit, cursor, ..request.clone() }).await?;
+            let request = ListCaches { repo: repo.to_string(), key, scope, ..ListCaches::default() };
+            let list = pagination::fetch(client, limit, |limit, cursor| ListCaches {
+                limit,
+                cursor,
+                ..request.clone()
+            })
+            .await?;
             let columns = ["scope", "key", "bytes", "node", "age", "used", "trust"];
             ListFormat { noun: "caches", columns: &columns, row: &row }.print(&list, json)?;
         }
-Command::Remove { filter: CacheFilter { repo, key, scope } } => {
-let answer = client.call(&RemoveCaches { repo: repo.to_string(), key, scope }).await?;
-let count = common::text::count(answer.parse()?.removed, "cache");
-output::print_result(&answer, &format!("removed {count} of {repo}"), json)?;
-}
+        Command::Remove { filter: CacheFilter { repo, key, scope } } => {
+            let answer = client.call(&RemoveCaches { repo: repo.to_string(), key, scope }).await?;
+            let count = common::text::count(answer.parse()?.removed, "cache");
+            output::print_result(&answer, &format!("removed {count} of {repo}"), json)?;
+        }
     }
     Ok(0)
 }

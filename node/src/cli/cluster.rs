@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use common::duration;
-use reqwest::Method;
-use serde_json::{Value, json};
 
 use super::failure::REFUSED;
 use super::pagination::ListFormat;
-use super::{Client, Failure, backup, confirm_removal, lost_output, recover, reseed, restore, storage, table, output};
-use api::dto::{self, Leads, MemberRemoved, MemberView};
-use api::operations::storage::{GetNodeStorage};
+use super::{
+    Client, Failure, backup, confirm_removal, lost_output, output, recover, reseed, restore, storage, table,
+};
+use api::dto::{self, MemberView};
 use api::operations::members::{ListMembers, RemoveMember, TransferLeader};
+use api::operations::storage::GetNodeStorage;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -79,7 +79,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             if !json && !confirm_removal::confirm_member(client, &member).await? {
                 return Ok(REFUSED);
             }
-            
+
             let answer = client.call(&RemoveMember { member }).await?;
             let removed = answer.parse()?;
             let words = format!(
@@ -92,7 +92,6 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
         }
         Command::TransferLeader { to } => {
-            
             let answer = client.call_with(&TransferLeader {}, &dto::TransferLeader { to }).await?;
             let leads = answer.parse()?;
             let name = if leads.name.is_empty() { &leads.leader } else { &leads.name };

@@ -4,17 +4,13 @@ use std::io::{IsTerminal as _, Write as _};
 
 use domain::{RepoName, is_same_source};
 use git::CloneUrl;
-use serde_json::Value;
 
-use super::{Client, Failure, storage, output};
-use api::dto::{EnvironmentView, RepoView, SecretNames};
-use api::page::Page;
-use api::operations::caches::{ListCaches};
-use api::operations::environments::{ListEnvironments};
-use api::operations::variables::{ListVariables};
-use api::operations::secrets::{ListSecrets};
-use api::operations::repos::{GetRepo};
-
+use super::{Client, Failure, output, storage};
+use api::operations::caches::ListCaches;
+use api::operations::environments::ListEnvironments;
+use api::operations::repos::GetRepo;
+use api::operations::secrets::ListSecrets;
+use api::operations::variables::ListVariables;
 
 /// Asks on a terminal whether to remove the repository. Without a terminal, returns true: a program asked for
 /// it.
@@ -22,20 +18,28 @@ pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<boo
     if !is_interactive() {
         return Ok(true);
     }
-let repo = || name.to_string();
-let environments = client.get(&ListEnvironments { repo: repo() }).await?.items;
-let mut secrets = client.get(&ListSecrets { repo: repo(), environment: None }).await?.names.len();
-for environment in &environments {
-let request = ListSecrets { repo: repo(), environment: Some(environment.name.clone()) };
-// A node of release 0.1 has no secrets of environments.
-secrets += client.get(&request).await.map_or(0, |secrets| secrets.names.len());
-}
-let variables = client.get(&ListVariables { repo: repo(), environment: None }).await?.items;
-let caches = ListCaches { repo: repo(), limit: Some(api::page::MAX), ..ListCaches::default() };
-let caches = client.call(&caches).await?.raw_page()?;
-let counts = [("", secrets, "secret"), ("", variables.len(), "variable"), ("", environments.len(), "environment"),
-(if caches.next.is_some() { "more than " } else { "" }, caches.items.len(), "cache")];
-let removed: Vec<_> = counts.into_iter().filter(|(_, count, _)| *count > 0).map(|(more, count, noun)| format!("{more}{}", common::text::count(count, noun))).collect();
+    let repo = || name.to_string();
+    let environments = client.get(&ListEnvironments { repo: repo() }).await?.items;
+    let mut secrets = client.get(&ListSecrets { repo: repo(), environment: None }).await?.names.len();
+    for environment in &environments {
+        let request = ListSecrets { repo: repo(), environment: Some(environment.name.clone()) };
+        // A node of release 0.1 has no secrets of environments.
+        secrets += client.get(&request).await.map_or(0, |secrets| secrets.names.len());
+    }
+    let variables = client.get(&ListVariables { repo: repo(), environment: None }).await?.items;
+    let caches = ListCaches { repo: repo(), limit: Some(api::page::MAX), ..ListCaches::default() };
+    let caches = client.call(&caches).await?.raw_page()?;
+    let counts = [
+        ("", secrets, "secret"),
+        ("", variables.len(), "variable"),
+        ("", environments.len(), "environment"),
+        (if caches.next.is_some() { "more than " } else { "" }, caches.items.len(), "cache"),
+    ];
+    let removed: Vec<_> = counts
+        .into_iter()
+        .filter(|(_, count, _)| *count > 0)
+        .map(|(more, count, noun)| format!("{more}{}", common::text::count(count, noun)))
+        .collect();
     let with = if removed.is_empty() { String::new() } else { format!(" with {}", removed.join(", ")) };
     output::notice(&format!(
         "this removes {name}{with}; its runs stay, and its webhooks are refused from then on"
@@ -49,7 +53,8 @@ pub(super) async fn confirm_new_url(client: &Client, name: &RepoName, url: &str)
         return Ok(true);
     }
     // The request that follows reports what is wrong with a URL or with the cluster.
-    let (Ok(url), Ok(known)) = (CloneUrl::parse(url), client.get(&GetRepo { repo: name.to_string() }).await) else {
+    let (Ok(url), Ok(known)) = (CloneUrl::parse(url), client.get(&GetRepo { repo: name.to_string() }).await)
+    else {
         return Ok(true);
     };
     if is_same_source(&known.clone_url, &url.redacted()) {
@@ -62,7 +67,6 @@ pub(super) async fn confirm_new_url(client: &Client, name: &RepoName, url: &str)
     ));
     confirm()
 }
-
 
 /// Asks on a terminal before a member is removed that has the only copy of something.
 pub(super) async fn confirm_member(client: &Client, member: &str) -> Result<bool, Failure> {

@@ -2,13 +2,11 @@
 
 use clap::Subcommand;
 use domain::{DeliveryId, RepoName};
-use reqwest::Method;
-use serde_json::{Value, json};
 
 use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, table, times, output};
+use super::{Client, Failure, output, table, times};
 use api::dto::DeliveryView;
-use api::operations::deliveries::{ListDeliveries, GetDelivery, CancelDelivery};
+use api::operations::deliveries::{CancelDelivery, GetDelivery, ListDeliveries};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -49,11 +47,10 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
         (None, None) => list(client, ListDeliveries::default(), Limit::default(), json).await?,
         (None, Some(Command::List { repo, waiting, limit })) => {
             let (repo, waiting) = (repo.map(|repo| repo.to_string()), waiting.then_some(true));
-list(client, ListDeliveries { repo, waiting, ..ListDeliveries::default() }, limit, json).await?;
+            list(client, ListDeliveries { repo, waiting, ..ListDeliveries::default() }, limit, json).await?;
         }
         (None, Some(Command::Cancel { id })) => {
-            let answer =
-                client.call(&CancelDelivery { delivery: id.to_string() }).await?;
+            let answer = client.call(&CancelDelivery { delivery: id.to_string() }).await?;
             output::print_result(&answer, &format!("delivery {id} starts no runs"), json)?;
         }
         (Some(_), Some(_)) => return Err(Failure::IdAndCommand),
@@ -61,13 +58,10 @@ list(client, ListDeliveries { repo, waiting, ..ListDeliveries::default() }, limi
     Ok(0)
 }
 
-async fn list(
-    client: &Client,
-    filter: ListDeliveries,
-    limit: Limit,
-    json: bool,
-) -> Result<(), Failure> {
-    let list = pagination::fetch(client, limit, |limit, cursor| ListDeliveries { limit, cursor, ..filter.clone() }).await?;
+async fn list(client: &Client, filter: ListDeliveries, limit: Limit, json: bool) -> Result<(), Failure> {
+    let list =
+        pagination::fetch(client, limit, |limit, cursor| ListDeliveries { limit, cursor, ..filter.clone() })
+            .await?;
     let columns = ["delivery", "repo", "event", "ref", "state", "tries", "runs", "age", "reason"];
     let row = |one: DeliveryView| {
         vec![

@@ -3,10 +3,10 @@
 use domain::RepoName;
 use serde_json::{Map, Value};
 
+use super::client::Reply;
 use super::{Client, Failure, output};
 use api::dto::{self, Accepted, Input, RepositoryEvent};
 use api::operations::dispatches::{Dispatch, TellRepository};
-use super::client::{Reply};
 
 #[derive(Debug, clap::Args)]
 pub struct DispatchArgs {

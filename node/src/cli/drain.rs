@@ -3,12 +3,11 @@
 use std::time::{Duration, Instant};
 
 use common::duration;
-use reqwest::Method;
 
-use super::{Client, Failure, storage, output};
-use api::dto::{Drain, NodeView};
+use super::{Client, Failure, output, storage};
+use api::dto::Drain;
+use api::operations::nodes::{DrainNode, GetNode};
 use api::{Code, Problem};
-use api::operations::nodes::{GetNode, DrainNode};
 
 /// Interval between checks of what still runs.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,7 +37,7 @@ pub struct Args {
 pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
     let Args { node, off, wait, .. } = args;
     let request = Drain { drain: !off, deadline_seconds: if args.now { Some(0) } else { args.deadline } };
-    
+
     let answer = client.call_with(&DrainNode { node: node.clone() }, &request).await?;
     let words = match request {
         Drain { drain: false, .. } => "takes jobs again".to_owned(),
@@ -63,7 +62,6 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
 
 /// Waits until the node has no job and no blob that others need. Prints what is left whenever it changes.
 async fn wait_until_idle(client: &Client, node: &str) -> Result<(), Failure> {
-    
     let (mut last_message, mut last_progress) = (String::new(), Instant::now());
     loop {
         let view = client.get(&GetNode { node: node.to_owned() }).await?;

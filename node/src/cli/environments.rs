@@ -3,12 +3,9 @@
 use clap::Subcommand;
 use common::duration;
 use domain::RepoName;
-use reqwest::Method;
-use serde_json::json;
 
-use super::{Client, Failure, table, output};
+use super::{Client, Failure, output, table};
 use api::dto::{self, EnvironmentView};
-use api::page::Page;
 use api::operations::environments::{ListEnvironments, PutEnvironment, RemoveEnvironment};
 
 #[derive(Debug, Subcommand)]
@@ -59,7 +56,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             // Nobody who adds a rule means to remove the approval.
             let approval = (approval || no_approval || refs.is_none() && wait.is_none()).then_some(approval);
             let body = dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait };
-            let answer = client.call_with(&PutEnvironment { repo: repo.to_string(), environment: name.clone() }, &body).await?;
+            let answer = client
+                .call_with(&PutEnvironment { repo: repo.to_string(), environment: name.clone() }, &body)
+                .await?;
             let all = client.get(&ListEnvironments { repo: repo.to_string() }).await?;
             let rules = all.items.iter().find(|one| one.name == name).map(describe_rules).unwrap_or_default();
             output::print_result(
@@ -87,7 +86,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             table::print(&["name", "approval", "refs", "wait"], items.into_iter().map(row))?;
         }
         Command::Remove { repo, name } => {
-            let answer = client.call(&RemoveEnvironment { repo: repo.to_string(), environment: name.clone() }).await?;
+            let answer =
+                client.call(&RemoveEnvironment { repo: repo.to_string(), environment: name.clone() }).await?;
             output::print_result(&answer, &format!("the environment {name} of {repo} is removed"), json)?;
         }
     }
@@ -110,4 +110,3 @@ fn describe_rules(environment: &EnvironmentView) -> String {
         if environment.refs.is_empty() { "any ref".to_owned() } else { domain::full_refs(&environment.refs) };
     format!("{approval}{timer}; they can come from {refs}")
 }
-

@@ -6,11 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use reqwest::Method;
 
+use super::client::ApiRequest;
 use super::sse::{Event, Parser};
 use super::{Client, Failure, output};
-use super::client::{ApiRequest};
 use api::{Operation, Raw};
 
 /// Prints messages for people.
@@ -90,7 +89,7 @@ impl Retries {
 pub struct EventStream {
     client: Client,
     request: ApiRequest,
-last_event_id: Option<String>,
+    last_event_id: Option<String>,
     connection: Option<(BoxStream<'static, reqwest::Result<Bytes>>, Parser)>,
     backoff: Retries,
     retry_if_not_found: bool,
@@ -99,11 +98,17 @@ last_event_id: Option<String>,
 
 impl EventStream {
     #[must_use]
-    pub fn new(client: &Client, operation: &impl Operation<Body = (), Answer = Raw>, policy: ReconnectPolicy, notify: Notifier) -> Self {
+    pub fn new(
+        client: &Client,
+        operation: &impl Operation<Body = (), Answer = Raw>,
+        policy: ReconnectPolicy,
+        notify: Notifier,
+    ) -> Self {
         let backoff = Retries::new(policy, notify);
         Self {
             client: client.clone(),
-            request: ApiRequest::new(operation), last_event_id: None,
+            request: ApiRequest::new(operation),
+            last_event_id: None,
             connection: None,
             backoff,
             retry_if_not_found: false,
@@ -178,9 +183,11 @@ impl EventStream {
         let (stream, parser) = match &mut self.connection {
             Some(connection) => connection,
             None => {
-let mut request = self.request.clone();
-if let Some(id) = &self.last_event_id { request = request.header("last-event-id", id); }
-let response = self.client.send(&request).await?;
+                let mut request = self.request.clone();
+                if let Some(id) = &self.last_event_id {
+                    request = request.header("last-event-id", id);
+                }
+                let response = self.client.send(&request).await?;
                 self.connection.insert((response.bytes_stream().boxed(), Parser::default()))
             }
         };
@@ -231,7 +238,14 @@ mod tests {
     #[tokio::test]
     async fn only_temporary_failures_are_retried() {
         let client = Client::new(&["http://127.0.0.1:1".to_owned()], "").unwrap();
-        let stream = || EventStream::new(&client, &api::operations::events::WatchEvents::default(), policy(1), Arc::new(|_| {}));
+        let stream = || {
+            EventStream::new(
+                &client,
+                &api::operations::events::WatchEvents::default(),
+                policy(1),
+                Arc::new(|_| {}),
+            )
+        };
         let absent = || Failure::from(Problem::new(Code::NotFound, "no run"));
         assert!(stream().reconnect(absent()).await.is_err());
         assert!(stream().retry_if_not_found().reconnect(absent()).await.is_ok());

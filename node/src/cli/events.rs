@@ -1,14 +1,13 @@
 //! `troupe events`: follows the changes of the whole cluster.
 
 use domain::RepoName;
-use serde_json::Value;
 
 use super::event_stream::{EventStream, ReconnectPolicy, to_stderr};
 use super::reference::RunName;
-use super::{Client, Failure, resolve, output};
+use super::{Client, Failure, output, resolve};
 use api::dto::EventView;
 use api::logs::text::timestamp;
-use api::operations::events::{WatchEvents};
+use api::operations::events::WatchEvents;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -37,12 +36,18 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
         Some(name) => Some(resolve::run(client, name).await?.to_string()),
         None => None,
     };
-let filter = WatchEvents { types: Some(args.types.join(",")).filter(|types| !types.is_empty()), repo: args.repo.map(|repo| repo.to_string()), run, node: args.node, after: args.after };
-let mut stream = EventStream::new(client, &filter, ReconnectPolicy::default(), to_stderr());
+    let filter = WatchEvents {
+        types: Some(args.types.join(",")).filter(|types| !types.is_empty()),
+        repo: args.repo.map(|repo| repo.to_string()),
+        run,
+        node: args.node,
+        after: args.after,
+    };
+    let mut stream = EventStream::new(client, &filter, ReconnectPolicy::default(), to_stderr());
     let mut printed = 0;
     while Some(printed) != args.limit {
         let event = stream.next().await?;
-let data = client.parse_reply::<EventView>(event.data.as_bytes())?;
+        let data = client.parse_reply::<EventView>(event.data.as_bytes())?;
         if json {
             output::print_json_line(&data)?;
         } else {

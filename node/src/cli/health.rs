@@ -1,12 +1,9 @@
 //! `troupe health`.
 
-use serde_json::Value;
-
-use super::{Client, Failure, table, output};
+use super::{Client, Failure, output, table};
 use api::Code;
-use api::dto::{FindingView, HealthView};
-use api::operations::nodes::{GetHealth};
-
+use api::dto::FindingView;
+use api::operations::nodes::GetHealth;
 
 pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
     let answer = client.call(&GetHealth {}).await?;

@@ -2,7 +2,7 @@
 //!
 //! Some hints depend on the wording of a message. If that changes, only the hint is lost.
 
-use super::{Failure};
+use super::Failure;
 use super::reference::RunName;
 use api::dto::JobView;
 use api::{Code, Problem};

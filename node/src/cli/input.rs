@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use super::{Failure};
+use super::Failure;
 use api::dto::MAX_SECRET_BYTES;
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark, which PowerShell's `>` writes. Drops the mark.

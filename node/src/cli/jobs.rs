@@ -1,14 +1,12 @@
 //! `troupe jobs` and `troupe job`, and the table of jobs that other commands show.
 
-use reqwest::Method;
-
 use super::nodes::NodeNames;
 use super::pagination::{self, Limit, ListFormat};
 use super::resolve::TargetArgs;
 use super::target::{Target, job_status};
-use super::{Client, Failure, table, times, output, run_view};
+use super::{Client, Failure, output, run_view, table, times};
 use api::dto::JobView;
-use api::operations::jobs::{ListJobs, ApproveJob, RejectJob};
+use api::operations::jobs::{ApproveJob, ListJobs, RejectJob};
 
 pub const COLUMNS: [&str; 7] = ["id", "key", "state", "node", "attempts", "took", "reason"];
 
@@ -30,22 +28,28 @@ pub enum Command {
 }
 
 pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, Failure> {
-let (Command::Approve(target) | Command::Reject(target)) = command;
+    let (Command::Approve(target) | Command::Reject(target)) = command;
     let id = match target.resolve(client).await?.0 {
         Target::Job(id) => id,
         run => run.job(&run_view::fetch(client, run.run()).await?)?.0,
     };
-let (answer, done) = match command {
-Command::Approve(_) => (client.call(&ApproveJob { job: id.to_string() }).await?, "is approved"),
-Command::Reject(_) => (client.call(&RejectJob { job: id.to_string() }).await?, "is rejected and has failed"),
-};
+    let (answer, done) = match command {
+        Command::Approve(_) => (client.call(&ApproveJob { job: id.to_string() }).await?, "is approved"),
+        Command::Reject(_) => {
+            (client.call(&RejectJob { job: id.to_string() }).await?, "is rejected and has failed")
+        }
+    };
     output::print_result(&answer, &format!("job {id} {done}"), json)?;
     Ok(0)
 }
 
 pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {
-    
-    let list = pagination::fetch(client, args.limit, |limit, cursor| ListJobs { limit, cursor, state: args.state.clone() }).await?;
+    let list = pagination::fetch(client, args.limit, |limit, cursor| ListJobs {
+        limit,
+        cursor,
+        state: args.state.clone(),
+    })
+    .await?;
     let names = if json { NodeNames::default() } else { NodeNames::fetch(client).await? };
     let row = |job: JobView| row(&job, &names);
     ListFormat { noun: "jobs", columns: &COLUMNS, row: &row }.print(&list, json)?;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use workflow::model::{Container, Dynamic, Located, Work, Workflow};
 use workflow::{At, Diagnostic, Kind, directory_of};
 
-use super::{Failure, input, table, output};
+use super::{Failure, input, output, table};
 
 /// How findings are printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -190,5 +190,3 @@ fn percent_encode(part: &str) -> String {
     }
     text
 }
-
-

@@ -13,7 +13,7 @@ use super::hints::WhyHint;
 use super::resolve::TargetArgs;
 use super::run_stream::RunStream;
 use super::target::{self, Target, job_status};
-use super::{Client, Failure, table, output, run_view};
+use super::{Client, Failure, output, run_view, table};
 use api::dto::{AttemptView, JobView, RunView};
 
 mod grep;

@@ -1,12 +1,9 @@
 //! `troupe cluster forget-lost`, and the list of lost logs and artifacts that other commands print.
 
-use reqwest::Method;
-use serde_json::{Value, json};
-
 use super::failure::REFUSED;
-use super::{Client, Failure, storage, table, output};
+use super::{Client, Failure, output, storage, table};
 use api::dto::{LostItem, LostOutputView};
-use api::operations::storage::{GetLostOutput, ForgetLostOutput};
+use api::operations::storage::{ForgetLostOutput, GetLostOutput};
 
 /// A table lists at most this many logs and artifacts.
 const MAX_ROWS: usize = 20;

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use domain::NodeId;
-use serde_json::Value;
 
 use super::failure::UNAVAILABLE;
 use super::pagination::ListFormat;
-use super::{Client, Failure, health, storage, table, times, output};
+use super::{Client, Failure, health, output, storage, table, times};
 use api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
-use api::page::Page;
-use api::operations::nodes::{ListNodes, GetNode, ListActors, GetCluster};
+use api::operations::nodes::{GetCluster, GetNode, ListActors, ListNodes};
 
 /// Maximum number of repositories to name in one row.
 const MAX_LISTED_REPOS: usize = 5;

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use reqwest::Method;
-use serde_json::{Value, json};
 
 use super::pagination::ListFormat;
-use super::{Client, Failure, input, table, times, output};
+use super::{Client, Failure, input, output, table, times};
 use api::dto::{NotifyOn, PutRule, RulePut, RuleTested, RuleView};
-use api::operations::notifications::{ListNotificationRules, PutNotificationRule, RemoveNotificationRule, TestNotificationRule};
+use api::operations::notifications::{
+    ListNotificationRules, PutNotificationRule, RemoveNotificationRule, TestNotificationRule,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -64,8 +64,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let rules = client.call(&ListNotificationRules {}).await?;
             let columns =
                 ["name", "to", "on", "repos", "branches", "pending", "dropped", "last sent", "last error"];
-            ListFormat { noun: "notification rules", columns: &columns, row: &row }
-                .print(&rules, json)?;
+            ListFormat { noun: "notification rules", columns: &columns, row: &row }.print(&rules, json)?;
         }
         Command::Remove { name } => {
             let answer = client.call(&RemoveNotificationRule { name: name.clone() }).await?;
@@ -134,4 +133,3 @@ fn parse_trigger(text: &str) -> Result<NotifyOn, &'static str> {
     let mut all = [NotifyOn::Failure, NotifyOn::Recovery].into_iter();
     all.find(|on| trigger_name(*on).eq_ignore_ascii_case(text.trim())).ok_or("expected failure or recovery")
 }
-

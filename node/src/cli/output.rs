@@ -41,6 +41,5 @@ pub fn notice(text: &str) {
 
 /// Prints the result of a change: as JSON, or as a sentence.
 pub fn print_result(result: &impl Serialize, sentence: &str, json: bool) -> Result<(), Failure> {
-if json { print_json(result) } else { print(sentence) }
+    if json { print_json(result) } else { print(sentence) }
 }
-

@@ -1,14 +1,12 @@
 //! Fetches lists page by page until there are as many entries as requested.
 
-use reqwest::Method;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{Client, Failure, table, output};
-use api::page::{self, Page};
-use super::client::{Reply};
+use super::client::Reply;
+use super::{Client, Failure, output, table};
 use api::Operation;
-
+use api::page::{self, Page};
 
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct Limit {
@@ -24,18 +22,24 @@ impl Default for Limit {
 }
 
 /// Fetches the first entries of a list as one page. `page_request` makes the operation for a limit and a cursor.
-pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(client: &Client, Limit { limit }: Limit, page_request: impl Fn(Option<usize>, Option<String>) -> O) -> Result<Reply<Page<T>>, Failure> {
-let (limit, mut items, mut next) = (limit as usize, Vec::new(), None);
-loop {
-let size = (limit - items.len()).min(page::MAX);
-let page = client.call(&page_request(Some(size), next)).await?.raw_page()?;
-let is_empty = page.items.is_empty();
-items.extend(page.items);
-items.truncate(limit);
-next = page.next;
-if next.is_none() || is_empty || items.len() >= limit {
-return Ok(Reply::new(json!(Page { items, next }), client.addr()));
-}}}
+pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(
+    client: &Client,
+    Limit { limit }: Limit,
+    page_request: impl Fn(Option<usize>, Option<String>) -> O,
+) -> Result<Reply<Page<T>>, Failure> {
+    let (limit, mut items, mut next) = (limit as usize, Vec::new(), None);
+    loop {
+        let size = (limit - items.len()).min(page::MAX);
+        let page = client.call(&page_request(Some(size), next)).await?.raw_page()?;
+        let is_empty = page.items.is_empty();
+        items.extend(page.items);
+        items.truncate(limit);
+        next = page.next;
+        if next.is_none() || is_empty || items.len() >= limit {
+            return Ok(Reply::new(json!(Page { items, next }), client.addr()));
+        }
+    }
+}
 
 /// How to show a list.
 pub struct ListFormat<'a, T> {
@@ -48,10 +52,18 @@ pub struct ListFormat<'a, T> {
 
 impl<T: DeserializeOwned> ListFormat<'_, T> {
     /// Prints a list. Says on the standard error if it is empty, or if there are more entries.
-pub fn print(&self, list: &Reply<Page<T>>, json: bool) -> Result<(), Failure> {
-let Page { items, next } = list.raw_page()?;
-if json { output::print_json(list)?; } else if items.is_empty() { output::notice(&format!("no {}", self.noun)); } else {
-table::print(self.columns, list.parse()?.items.into_iter().map(self.row))?; }
-if next.is_some() { output::notice(&format!("there are more than these {}; use --limit N to see N", items.len())); }
-Ok(())
-}}
+    pub fn print(&self, list: &Reply<Page<T>>, json: bool) -> Result<(), Failure> {
+        let Page { items, next } = list.raw_page()?;
+        if json {
+            output::print_json(list)?;
+        } else if items.is_empty() {
+            output::notice(&format!("no {}", self.noun));
+        } else {
+            table::print(self.columns, list.parse()?.items.into_iter().map(self.row))?;
+        }
+        if next.is_some() {
+            output::notice(&format!("there are more than these {}; use --limit N to see N", items.len()));
+        }
+        Ok(())
+    }
+}

@@ -12,7 +12,7 @@ use workflow::model::Workflow;
 
 use super::event_file::{self, EventFile};
 use super::lint::{self, Checkout};
-use super::{Failure, input, table, output};
+use super::{Failure, input, output, table};
 
 /// Encodes as a cluster of this release does, so that sizes are the same.
 pub fn mint() -> Mint {

@@ -2,14 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use reqwest::Method;
-use serde_json::Value;
-
-use super::{Client, Failure, policy_file, table, times, output};
-use api::dto::{PolicyPut, QueuePolicy, QueueView, TurnView};
-use api::page;
-use api::operations::queue::{GetQueue};
+use super::{Client, Failure, output, policy_file, table, times};
+use api::dto::{QueueView, TurnView};
 use api::operations::policy::{GetQueuePolicy, PutQueuePolicy};
+use api::operations::queue::GetQueue;
+use api::page;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -8,7 +8,7 @@ use raft_store::recovery::{Found, Recovery};
 use serde_json::json;
 
 use super::failure::REFUSED;
-use super::{Failure, join, lost_output, restore, table, times, output};
+use super::{Failure, join, lost_output, output, restore, table, times};
 use crate::config::Config;
 use crate::server::{self, Error};
 use api::dto::LostOutputView;

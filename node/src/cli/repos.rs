@@ -4,14 +4,12 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use domain::RepoName;
-use reqwest::Method;
-use serde_json::json;
 
 use super::failure::REFUSED;
 use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, confirm_removal, input, table, times, output};
+use super::{Client, Failure, confirm_removal, input, output, table, times};
 use api::dto::{self, PutStatuses, RepoPut, RepoView};
-use api::operations::repos::{ListRepos, GetRepo, PutRepo, RemoveRepo};
+use api::operations::repos::{GetRepo, ListRepos, PutRepo, RemoveRepo};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -178,10 +176,10 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
             let answer = client.call_with(&PutRepo { repo: name.to_string() }, &body).await?;
             let RepoPut { existed, dropped_secrets, replaced, .. } = answer.parse()?;
-let done = if existed { "changed" } else { "added" };
+            let done = if existed { "changed" } else { "added" };
             let hooks = format!("send its webhooks to /v1/hooks/{name} on any node");
             output::print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;
-            
+
             if replaced {
                 output::notice(
                     "the new URL leads to another repository, which starts without the old one's variables, \
@@ -271,4 +269,3 @@ fn rights_fields(repo: &RepoView) -> [(&'static str, String); 3] {
         ("actions shared with", list(users)),
     ]
 }
-

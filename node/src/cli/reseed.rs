@@ -10,15 +10,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use raft_store::backup::NODE_FILES;
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{Client, Failure, join, output};
 use crate::config::Config;
 use crate::server::{self, Error};
-use api::dto::{MemberView, NewToken, TokenMade, TokenRight};
+use api::dto::{MemberView, NewToken, TokenRight};
 use api::operations::members::{ListMembers, RemoveMember};
-use api::operations::tokens::{CreateToken};
+use api::operations::tokens::CreateToken;
 
 /// After this many missed heartbeats, a node counts as stopped.
 const MISSED_HEARTBEATS: u64 = 5;

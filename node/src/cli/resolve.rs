@@ -6,10 +6,9 @@ use super::reference::{self, JobName, Reference, RunName};
 use super::target::{MAX_CANDIDATES, Target, list_candidates, list_jobs};
 use super::{Client, Failure, run_view};
 use api::dto::{JobView, RunView};
-use api::page::Page;
+use api::operations::run_list::ListRuns;
+use api::operations::runs::GetRun;
 use api::{Code, Problem};
-use api::operations::run_list::{ListRuns};
-use api::operations::runs::{GetRun};
 
 pub const RUN_HELP: &str = "Run: its id or the beginning of it, REPO#NUMBER, or the URL of its page";
 
@@ -43,7 +42,9 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
             return client.parse_id(&client.get(&GetRun { run: number.to_string() }).await?.id);
         }
         RunName::Prefix(prefix) => ListRuns { id: Some(prefix.clone()), ..ListRuns::default() },
-        RunName::Number(repo, number) => ListRuns { repo: Some(repo.to_string()), number: Some(*number), ..ListRuns::default() },
+        RunName::Number(repo, number) => {
+            ListRuns { repo: Some(repo.to_string()), number: Some(*number), ..ListRuns::default() }
+        }
     };
     // One more than is listed tells whether there are others.
     let found = find_runs(client, &filter, MAX_CANDIDATES + 1).await?;

@@ -13,7 +13,7 @@ use secrets::Vault;
 use serde_json::json;
 
 use super::backup::{to_fields, to_json};
-use super::{Failure, join, lost_output, reseed, table, output};
+use super::{Failure, join, lost_output, output, reseed, table};
 use crate::config::Config;
 use crate::server::{self, Error};
 use api::archive::{Beside, surviving, unpack};

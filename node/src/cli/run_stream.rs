@@ -5,7 +5,7 @@ use domain::{JobId, RunId};
 use super::event_stream::{EventStream, Notifier, ReconnectPolicy};
 use super::{Client, Failure, target};
 use api::dto::RunView;
-use api::operations::runs::{WatchRun};
+use api::operations::runs::WatchRun;
 
 pub struct RunStream {
     client: Client,

@@ -6,7 +6,7 @@ use domain::RunId;
 
 use super::{Client, Failure, output};
 use api::dto::{JobView, RunView};
-use api::operations::runs::{GetRun};
+use api::operations::runs::GetRun;
 
 pub async fn fetch(client: &Client, id: RunId) -> Result<RunView, Failure> {
     client.get(&GetRun { run: id.to_string() }).await

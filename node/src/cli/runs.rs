@@ -7,20 +7,18 @@ mod show;
 use std::time::Duration;
 
 use clap::Subcommand;
-use domain::RunId;
 use common::duration;
-use reqwest::Method;
-use serde_json::{Value, json};
+use domain::RunId;
 
+use super::client::Reply;
 use super::reference::{Reference, RunName};
 use super::resolve::{self, RUN_HELP, TargetArgs};
 use super::target::Target;
-use super::{Client, Failure, table, watch, output, run_view};
-use api::Problem;
-use api::dto::{JobView, RunMade, RunView};
-use api::operations::runs::{CancelRun, PauseRun, ResumeRun, ApproveRun, RerunRun};
-use super::client::{Reply};
+use super::{Client, Failure, output, run_view, table, watch};
 use api::Operation;
+use api::Problem;
+use api::dto::{JobView, RunMade};
+use api::operations::runs::{ApproveRun, CancelRun, PauseRun, RerunRun, ResumeRun};
 pub use list::{ListArgs, list};
 pub use show::annotation_row;
 
@@ -108,17 +106,23 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             watch::run(client, resolve::run(client, &run).await?, json).await
         }
         Command::Watch { run: None, wait } => watch_head(client, Duration::from_secs(wait), json).await,
-Command::Cancel { run, force } => {
-let cancel = |run| CancelRun { run, force: force.then_some(true) };
-let id = control(client, &run, cancel, "is being cancelled", json).await?;
+        Command::Cancel { run, force } => {
+            let cancel = |run| CancelRun { run, force: force.then_some(true) };
+            let id = control(client, &run, cancel, "is being cancelled", json).await?;
             if !force && !json {
                 report_remaining_jobs(client, id).await?;
             }
             Ok(0)
         }
-        Command::Pause { run } => control(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0),
-        Command::Resume { run } => control(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0),
-        Command::Approve { run } => control(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0),
+        Command::Pause { run } => {
+            control(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0)
+        }
+        Command::Resume { run } => {
+            control(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0)
+        }
+        Command::Approve { run } => {
+            control(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
+        }
         Command::Rerun { target, failed } => {
             rerun(client, target.resolve(client).await?.0, failed, json).await
         }
@@ -126,10 +130,16 @@ let id = control(client, &run, cancel, "is being cancelled", json).await?;
 }
 
 /// Calls the operation that `operation` makes for the run's id, and prints "run ID `result`". Returns the id.
-async fn control<O: Operation<Body = ()>>(client: &Client, run: &RunName, operation: impl FnOnce(String) -> O, result: &str, json: bool) -> Result<RunId, Failure> {
-let id = resolve::run(client, run).await?;
-let answer = client.call(&operation(id.to_string())).await?;
-output::print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
+async fn control<O: Operation<Body = ()>>(
+    client: &Client,
+    run: &RunName,
+    operation: impl FnOnce(String) -> O,
+    result: &str,
+    json: bool,
+) -> Result<RunId, Failure> {
+    let id = resolve::run(client, run).await?;
+    let answer = client.call(&operation(id.to_string())).await?;
+    output::print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
 }
 
 /// Watches the runs of the checkout's commit, one after another. Returns 1 if any did not succeed.
@@ -148,11 +158,13 @@ async fn watch_head(client: &Client, wait: Duration, json: bool) -> Result<u8, F
 }
 
 async fn rerun(client: &Client, target: Target, failed: bool, json: bool) -> Result<u8, Failure> {
-    let job = match (target, failed) { (Target::Run(_), _) => None, (Target::Job(job), false) => Some(job.to_string()),
+    let job = match (target, failed) {
+        (Target::Run(_), _) => None,
+        (Target::Job(job), false) => Some(job.to_string()),
         (Target::Job(_), true) => return Err(Problem::invalid("--failed", "needs a run, not a job").into()),
     };
     let jobs = failed.then(|| "failed".to_owned());
-let answer = client.call(&RerunRun { run: target.run().to_string(), jobs, job }).await?;
+    let answer = client.call(&RerunRun { run: target.run().to_string(), jobs, job }).await?;
     print_new_run(&answer, json)?;
     Ok(0)
 }

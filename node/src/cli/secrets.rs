@@ -4,8 +4,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use domain::RepoName;
-use reqwest::Method;
-use serde_json::json;
 
 use super::{Client, Failure, input, output};
 use api::dto::{self, SecretLimitsView, SecretNames};
@@ -86,7 +84,9 @@ impl Limits {
         if !self.unlimited && self.refs.is_empty() && self.event.is_empty() && self.workflow.is_empty() {
             return Ok(None);
         }
-        let mut all = client.get(&ListSecrets { repo: repo.to_string(), environment: scope.environment.clone() }).await?;
+        let mut all = client
+            .get(&ListSecrets { repo: repo.to_string(), environment: scope.environment.clone() })
+            .await?;
         let known = all.limits.remove(name).filter(|_| !self.unlimited).unwrap_or_default();
         let or = |new: Vec<String>, known| if new.is_empty() { known } else { new };
         let (refs, events) = (or(self.refs, known.refs), or(self.event, known.events));
@@ -149,7 +149,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             )?;
         }
         Command::List { repo, scope } => {
-            let answer = client.call(&ListSecrets { repo: repo.to_string(), environment: scope.environment }).await?;
+            let answer =
+                client.call(&ListSecrets { repo: repo.to_string(), environment: scope.environment }).await?;
             if json {
                 output::print_json(&answer)?;
                 return Ok(0);
@@ -162,7 +163,13 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
         }
         Command::Remove { repo, name, scope } => {
-            let answer = client.call(&RemoveSecret { repo: repo.to_string(), secret: name.clone(), environment: scope.environment.clone() }).await?;
+            let answer = client
+                .call(&RemoveSecret {
+                    repo: repo.to_string(),
+                    secret: name.clone(),
+                    environment: scope.environment.clone(),
+                })
+                .await?;
             output::print_result(
                 &answer,
                 &format!("the secret {name} of {} is removed", scope.describe(&repo)),
@@ -187,8 +194,6 @@ pub(super) fn warn_if_short(name: &str, value: &str) {
     }
 }
 
-
 fn put_secret(repo: &RepoName, name: &str, scope: &Scope) -> PutSecret {
-PutSecret { repo: repo.to_string(), secret: name.to_owned(), environment: scope.environment.clone() }
+    PutSecret { repo: repo.to_string(), secret: name.to_owned(), environment: scope.environment.clone() }
 }
-

@@ -5,9 +5,9 @@ use serde::de::DeserializeOwned;
 
 use super::{Client, Failure};
 use api::Code;
-use api::dto::{NodeStorageView, StorageView};
-use api::operations::storage::{GetStorage, GetNodeStorage};
 use api::Operation;
+use api::dto::NodeStorageView;
+use api::operations::storage::{GetNodeStorage, GetStorage};
 
 /// One line about all blobs.
 pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> {
@@ -21,7 +21,6 @@ pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> 
     }
     Ok(Some(line))
 }
-
 
 pub(super) async fn fetch_node(client: &Client, node: &str) -> Result<NodeStorageView, Failure> {
     Ok(fetch_if_known(client, &GetNodeStorage { node: node.to_owned() }).await?.unwrap_or_default())
@@ -40,7 +39,11 @@ pub(super) fn describe_output_counts(logs: u64, artifacts: u64, caches: u64) -> 
 }
 
 /// None from a node of release 0.1, and about a member that has never registered.
-async fn fetch_if_known<O>(client: &Client, operation: &O) -> Result<Option<O::Answer>, Failure> where O: Operation<Body = (), Answer: DeserializeOwned> { match client.get(operation).await {
+async fn fetch_if_known<O>(client: &Client, operation: &O) -> Result<Option<O::Answer>, Failure>
+where
+    O: Operation<Body = (), Answer: DeserializeOwned>,
+{
+    match client.get(operation).await {
         Err(Failure::Problem(problem)) if matches!(problem.code, Code::NoRoute | Code::NotFound) => Ok(None),
         answer => answer.map(Some),
     }

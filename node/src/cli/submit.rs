@@ -6,15 +6,14 @@ use std::path::PathBuf;
 
 use common::duration;
 use domain::Expression;
-use serde_json::Value;
 
+use super::client::ApiRequest;
 use super::event_stream::{ReconnectPolicy, to_stderr};
 use super::run_stream::RunStream;
-use super::{Client, Failure, input, logs, runs, output};
+use super::{Client, Failure, input, logs, output, runs};
 use api::Problem;
 use api::dto::{RunMade, Submit};
-use api::operations::runs::{SubmitRun};
-use super::client::{ApiRequest};
+use api::operations::runs::SubmitRun;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -139,9 +138,11 @@ fn parse_env(text: &str) -> Result<(String, String), String> {
 
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     let body = args.job.body(args.script.unwrap_or_default())?;
-let mut request = ApiRequest::with_body(&SubmitRun {}, &body)?;
-if let Some(key) = args.key { request = request.idempotency_key(key); }
-let answer = client.read::<RunMade>(client.send(&request).await?).await?;
+    let mut request = ApiRequest::with_body(&SubmitRun {}, &body)?;
+    if let Some(key) = args.key {
+        request = request.idempotency_key(key);
+    }
+    let answer = client.read::<RunMade>(client.send(&request).await?).await?;
     if !args.follow {
         runs::print_new_run(&answer, json)?;
         return Ok(0);

@@ -76,7 +76,6 @@ pub fn job_status(job: &JobView) -> &str {
     job.outcome.as_deref().or(still).unwrap_or(&job.state)
 }
 
-
 /// Maximum number of candidates to list in an error.
 pub const MAX_CANDIDATES: usize = 10;
 

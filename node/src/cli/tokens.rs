@@ -3,13 +3,11 @@
 use clap::Subcommand;
 use common::duration;
 use domain::TokenId;
-use reqwest::Method;
-use serde_json::{Value, json};
 
 use super::pagination::ListFormat;
-use super::{Client, Failure, times, output};
-use api::dto::{NewToken, TokenMade, TokenRight, TokenView};
-use api::operations::tokens::{ListTokens, CreateToken, RevokeToken};
+use super::{Client, Failure, output, times};
+use api::dto::{NewToken, TokenRight, TokenView};
+use api::operations::tokens::{CreateToken, ListTokens, RevokeToken};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

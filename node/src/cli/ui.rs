@@ -1,13 +1,11 @@
 //! `troupe ui`: prints a link that signs a browser in.
 
-use reqwest::Method;
 use serde_json::json;
 
 use super::reference::Reference;
 use super::target::Target;
-use super::{Client, Failure, resolve, times, output, run_view};
-use api::dto::SignInLink;
-use api::operations::sessions::{CreateSignInLink};
+use super::{Client, Failure, output, resolve, run_view, times};
+use api::operations::sessions::CreateSignInLink;
 
 pub async fn run(client: &Client, target: Option<&Reference>, json: bool) -> Result<u8, Failure> {
     let next = match target {

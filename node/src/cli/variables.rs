@@ -2,13 +2,10 @@
 
 use clap::Subcommand;
 use domain::RepoName;
-use reqwest::Method;
-use serde_json::json;
 
 use super::secrets::Scope;
-use super::{Client, Failure, table, output};
-use api::dto::{self, VariableView};
-use api::page::Page;
+use super::{Client, Failure, output, table};
+use api::dto::{self};
 use api::operations::variables::{ListVariables, PutVariable, RemoveVariable};
 
 #[derive(Debug, Subcommand)]
@@ -45,8 +42,12 @@ pub enum Command {
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Set { repo, name, value, scope } => {
-            let operation = PutVariable { repo: repo.to_string(), variable: name.clone(), environment: scope.environment.clone() };
-let answer = client.call_with(&operation, &dto::PutVariable { value }).await?;
+            let operation = PutVariable {
+                repo: repo.to_string(),
+                variable: name.clone(),
+                environment: scope.environment.clone(),
+            };
+            let answer = client.call_with(&operation, &dto::PutVariable { value }).await?;
             let done = if answer.parse()?.existed { "has a new value" } else { "is stored" };
             output::print_result(
                 &answer,
@@ -55,7 +56,9 @@ let answer = client.call_with(&operation, &dto::PutVariable { value }).await?;
             )?;
         }
         Command::List { repo, scope } => {
-            let answer = client.call(&ListVariables { repo: repo.to_string(), environment: scope.environment }).await?;
+            let answer = client
+                .call(&ListVariables { repo: repo.to_string(), environment: scope.environment })
+                .await?;
             if json {
                 output::print_json(&answer)?;
                 return Ok(0);
@@ -65,8 +68,12 @@ let answer = client.call_with(&operation, &dto::PutVariable { value }).await?;
             table::print(&["name", "value"], rows)?;
         }
         Command::Remove { repo, name, scope } => {
-            let operation = RemoveVariable { repo: repo.to_string(), variable: name.clone(), environment: scope.environment.clone() };
-let answer = client.call(&operation).await?;
+            let operation = RemoveVariable {
+                repo: repo.to_string(),
+                variable: name.clone(),
+                environment: scope.environment.clone(),
+            };
+            let answer = client.call(&operation).await?;
             output::print_result(
                 &answer,
                 &format!("the variable {name} of {} is removed", scope.describe(&repo)),
@@ -76,4 +83,3 @@ let answer = client.call(&operation).await?;
     }
     Ok(0)
 }
-

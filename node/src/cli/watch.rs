@@ -11,7 +11,7 @@ use super::live_view::LiveView;
 use super::run_stream::RunStream;
 
 use super::target::job_status;
-use super::{Client, Failure, colour, table, output, run_view};
+use super::{Client, Failure, colour, output, run_view, table};
 use api::dto::RunView;
 
 /// Follows the run until it is finished. Returns the exit code: 1 if it did not succeed.

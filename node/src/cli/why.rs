@@ -1,16 +1,15 @@
 //! `troupe why` and `troupe plan`: explain what a job waits for, or would wait for.
 
 use domain::{JobId, RepoName};
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::client::Reply;
 use super::resolve::TargetArgs;
 use super::submit::JobArgs;
 use super::target::Target;
-use super::{Client, Failure, jobs, table, times, output, run_view};
-use api::dto::{ExplanationView, PlanView, WhyView};
+use super::{Client, Failure, jobs, output, run_view, table, times};
+use api::dto::{ExplanationView, WhyView};
 use api::operations::queue::{ExplainJob, PlanJob};
-use super::client::{Reply};
 
 #[derive(Debug, clap::Args)]
 pub struct PlanArgs {
@@ -33,7 +32,8 @@ pub async fn run(client: &Client, target: &TargetArgs, json: bool) -> Result<u8,
     Ok(0)
 }
 
-async fn fetch(client: &Client, job: JobId) -> Result<Reply<WhyView>, Failure> { client.call(&ExplainJob { job: job.to_string() }).await
+async fn fetch(client: &Client, job: JobId) -> Result<Reply<WhyView>, Failure> {
+    client.call(&ExplainJob { job: job.to_string() }).await
 }
 
 async fn explain_run(client: &Client, target: Target, json: bool) -> Result<(), Failure> {

@@ -4,13 +4,11 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use domain::RepoName;
-use serde_json::Value;
 
 use super::lint::{self, Format};
-use super::{Client, Failure, dispatches, plan, repos, table, times, output};
+use super::{Client, Failure, dispatches, output, plan, table, times};
 use api::dto::{InputView, ScheduleView, WorkflowView};
-use api::page::Page;
-use api::operations::repos::{ListWorkflows};
+use api::operations::repos::ListWorkflows;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -10,17 +10,16 @@ use std::path::{Path, PathBuf};
 
 use domain::AttemptId;
 use futures::{StreamExt, TryStreamExt};
-use reqwest::{Method, Response};
+use reqwest::Response;
 use sha2::{Digest, Sha256};
 use storage::artifacts::{Cutter, next_in_zip};
 use tempfile::NamedTempFile;
 
-use crate::cli::{Client, Failure, target};
+use crate::cli::client::ApiRequest;
+use crate::cli::{Client, Failure};
 use api::Problem;
 use api::dto::ArtifactView;
-use api::operations::artifacts::{ReadArtifactZip, ReadArtifact};
-use crate::cli::client::{ApiRequest};
-
+use api::operations::artifacts::{ReadArtifact, ReadArtifactZip};
 
 pub struct DownloadRequest {
     pub attempt: AttemptId,
@@ -91,13 +90,14 @@ pub async fn save_zip(
 }
 
 async fn request_zip(client: &Client, attempt: AttemptId, name: &str) -> Result<Response, Failure> {
-let zip = ReadArtifactZip { job: attempt.job.to_string(), number: attempt.number, name: name_parameter(name) };
-client.send(&ApiRequest::new(&zip)).await
+    let zip =
+        ReadArtifactZip { job: attempt.job.to_string(), number: attempt.number, name: name_parameter(name) };
+    client.send(&ApiRequest::new(&zip)).await
 }
 
 /// The files of `x-troupe.artifacts` have the empty name, and are requested without one.
 fn name_parameter(name: &str) -> Option<String> {
-(!name.is_empty()).then(|| name.to_owned())
+    (!name.is_empty()).then(|| name.to_owned())
 }
 
 /// The umask applies, as for any file that a command creates.
@@ -129,8 +129,13 @@ struct PartialFile<'a> {
 
 impl PartialFile<'_> {
     async fn fetch(&mut self, client: &Client, attempt: AttemptId) -> Result<(), Failure> {
-let file = ReadArtifact { job: attempt.job.to_string(), number: attempt.number, path: self.listed.path.clone(), name: name_parameter(&self.listed.name) };
-let mut response = client.send(&ApiRequest::new(&file)).await?;
+        let file = ReadArtifact {
+            job: attempt.job.to_string(),
+            number: attempt.number,
+            path: self.listed.path.clone(),
+            name: name_parameter(&self.listed.name),
+        };
+        let mut response = client.send(&ApiRequest::new(&file)).await?;
         while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(&error))? {
             self.write(&bytes)?;
         }

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::submitter::Submitter;
 use super::workload::KeyedSubmit;
-use crate::cli::{Failure};
+use crate::cli::Failure;
 use crate::cli::event_stream::{ReconnectPolicy, Retries};
 use api::{Code, Problem};
 

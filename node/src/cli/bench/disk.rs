@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use super::statistics::{Latencies, Summary, per_second};
-use crate::cli::{Failure};
+use crate::cli::Failure;
 
 /// Size of a record in bytes: about that of a log entry with a small job.
 pub const RECORD_BYTES: usize = 512;

@@ -12,7 +12,7 @@ use super::disk::{DiskBaseline, DiskProbe};
 use super::statistics::{Latencies, Summary, format_figure, ratio};
 use super::submitter::{Links, Submitter};
 use super::workload::{KeyedSubmit, Workload};
-use crate::cli::{Client, Failure, table, output};
+use crate::cli::{Client, Failure, output, table};
 
 /// Time limit for another node to become the leader, and for all nodes to recover between two trials.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);

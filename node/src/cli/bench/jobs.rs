@@ -10,10 +10,9 @@ use super::options::{NumberList, parse_list};
 use super::phases::{self, TimedJob};
 use super::rounds::{Measurements, rounds};
 use super::statistics::{Latencies, Summary, format_figure, per_second, ratio};
-use crate::cli::{Client, Failure, table, output};
+use crate::cli::{Client, Failure, output, table};
 use api::dto::{NodeView, Submit};
-use api::page::Page;
-use api::operations::nodes::{ListNodes};
+use api::operations::nodes::ListNodes;
 
 const MAX_AT_ONCE: usize = 64;
 /// Number of failures to print with their reasons. All are counted.

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::statistics::Latencies;
 use super::submitter::{SubmitError, Submitter};
 use super::workload::{KeyedSubmit, Workload};
-use crate::cli::{Failure};
+use crate::cli::Failure;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Stage {

@@ -13,9 +13,9 @@ use crate::cli::run_stream::RunStream;
 
 use crate::cli::target::select_attempt;
 use crate::cli::{Client, Failure, times};
-use api::dto::{AttemptView, JobView, RunMade, Submit};
-use api::operations::jobs::{GetAttempt};
-use api::operations::runs::{SubmitRun};
+use api::dto::{AttemptView, JobView, Submit};
+use api::operations::jobs::GetAttempt;
+use api::operations::runs::SubmitRun;
 
 /// The names of the phases, in order.
 pub const NAMES: [&str; 7] = [
@@ -55,7 +55,7 @@ pub async fn run(client: &Client, work: &Submit) -> Result<TimedJob, String> {
 
 async fn follow(client: &Client, work: &Submit) -> Result<TimedJob, Failure> {
     let (sent_at, since) = (times::now(), Instant::now());
-let created = client.call_with(&SubmitRun {}, work).await?.parse()?;
+    let created = client.call_with(&SubmitRun {}, work).await?.parse()?;
     let answered = since.elapsed();
     let run: RunId =
         created.id.parse().map_err(|_| client.bad_answer(format!("{:?} is not a run's id", created.id)))?;

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use reqwest::Method;
 use serde::Serialize;
 
+use crate::cli::client::ApiRequest;
 use crate::cli::{Client, Failure};
-use crate::cli::client::{ApiRequest};
 
 /// All series of a node at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]

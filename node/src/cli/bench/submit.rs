@@ -16,7 +16,7 @@ use super::scrape;
 use super::statistics::{Summary, format_figure, per_second, ratio};
 use super::submitter::{Links, Submitter};
 use super::workload::Workload;
-use crate::cli::{Client, Failure, table, output};
+use crate::cli::{Client, Failure, output, table};
 
 const MAX_CLIENTS: usize = 4096;
 /// Length of the baseline's measurement, before each stage and again after it.

@@ -5,17 +5,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use domain::{Command, NewRun, Reply, RunId};
-use reqwest::{Method, RequestBuilder, Response, StatusCode, header};
-use serde_json::json;
+use reqwest::{Response, StatusCode, header};
 use sha2::{Digest, Sha256};
 
 use super::workload::KeyedSubmit;
+use crate::cli::client::ApiRequest;
 use crate::cli::{Client, Failure};
 use api::dto::RunMade;
+use api::operations::probes::Health;
+use api::operations::runs::{CancelRun, SubmitRun};
 use api::{Code, Problem};
-use api::operations::probes::{Health};
-use api::operations::runs::{SubmitRun, CancelRun};
-use crate::cli::client::{ApiRequest};
 
 /// Wait after a refusal without Retry-After.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -184,14 +183,15 @@ async fn over_http(client: &Client, keyed: &KeyedSubmit) -> Result<RunId, Submit
         };
         SubmitError { what: what.to_owned(), outcome_unknown: true, wait: RETRY_DELAY }
     };
-let request = ApiRequest::with_encoded_body(&SubmitRun {}, keyed.body.clone()).idempotency_key(keyed.key.clone());
-    let response =
-        client.send_unchecked(&request).await.map_err(|failure| no_answer(&failure))?;
+    let request =
+        ApiRequest::with_encoded_body(&SubmitRun {}, keyed.body.clone()).idempotency_key(keyed.key.clone());
+    let response = client.send_unchecked(&request).await.map_err(|failure| no_answer(&failure))?;
     let status = response.status();
     if !status.is_success() {
         return Err(refusal(status, response).await);
     }
-    let created: RunMade = client.read(response).await.and_then(|reply| reply.parse()).map_err(|failure| no_answer(&failure))?;
+    let created: RunMade =
+        client.read(response).await.and_then(|reply| reply.parse()).map_err(|failure| no_answer(&failure))?;
     created.id.parse().map_err(|_| no_answer(&client.bad_answer(created.id)))
 }
 

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::NewRun;
 use bytes::Bytes;
+use domain::NewRun;
 
 use super::disk::RECORD_BYTES;
-use crate::cli::{Failure};
+use crate::cli::Failure;
 use api::dto::Submit;
 
 #[derive(Debug, Clone)]

@@ -13,14 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use domain::ParseIdError;
 use futures::{Stream, StreamExt};
-use reqwest::{Certificate, Method, RequestBuilder, Response, StatusCode};
+use reqwest::{Certificate, Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
-use super::{Failure, input, output};
+use super::{Failure, input};
+use api::operations::probes::Health;
 use api::{Code, Operation, Problem};
-use api::operations::probes::{Health};
 pub use reply::Reply;
 pub use request::ApiRequest;
 
@@ -111,31 +110,38 @@ impl Client {
         self.addr_index.fetch_add(1, Ordering::Relaxed);
     }
 
-/// Calls an operation that takes no body, and parses its answer.
-pub async fn get<O>(&self, operation: &O) -> Result<O::Answer, Failure> where O: Operation<Body = (), Answer: DeserializeOwned> {
-self.call(operation).await?.parse()
-}
+    /// Calls an operation that takes no body, and parses its answer.
+    pub async fn get<O>(&self, operation: &O) -> Result<O::Answer, Failure>
+    where
+        O: Operation<Body = (), Answer: DeserializeOwned>,
+    {
+        self.call(operation).await?.parse()
+    }
 
-/// Calls an operation that takes no body.
-pub async fn call<O: Operation<Body = ()>>(&self, operation: &O) -> Result<Reply<O::Answer>, Failure> {
-self.read(self.send(&ApiRequest::new(operation)).await?).await
-}
+    /// Calls an operation that takes no body.
+    pub async fn call<O: Operation<Body = ()>>(&self, operation: &O) -> Result<Reply<O::Answer>, Failure> {
+        self.read(self.send(&ApiRequest::new(operation)).await?).await
+    }
 
-pub async fn call_with<O: Operation<Body: Serialize>>(&self, operation: &O, body: &O::Body) -> Result<Reply<O::Answer>, Failure> {
-self.read(self.send(&ApiRequest::with_body(operation, body)?).await?).await
-}
+    pub async fn call_with<O: Operation<Body: Serialize>>(
+        &self,
+        operation: &O,
+        body: &O::Body,
+    ) -> Result<Reply<O::Answer>, Failure> {
+        self.read(self.send(&ApiRequest::with_body(operation, body)?).await?).await
+    }
 
-/// Sends a request, and leaves the body of the answer to the caller. An error from the API becomes a
-/// [`Failure::Problem`].
-pub async fn send(&self, request: &ApiRequest) -> Result<Response, Failure> {
-self.check_status(self.send_unchecked(request).await?).await
-}
+    /// Sends a request, and leaves the body of the answer to the caller. An error from the API becomes a
+    /// [`Failure::Problem`].
+    pub async fn send(&self, request: &ApiRequest) -> Result<Response, Failure> {
+        self.check_status(self.send_unchecked(request).await?).await
+    }
 
-/// Like [`Client::send`], but returns an error from the API as a normal response. Tries the next address if the
-/// request was certainly not carried out, or if it is safe to repeat.
-pub async fn send_unchecked(&self, request: &ApiRequest) -> Result<Response, Failure> {
-request.check_names()?;
-let is_repeatable = request.is_repeatable();
+    /// Like [`Client::send`], but returns an error from the API as a normal response. Tries the next address if the
+    /// request was certainly not carried out, or if it is safe to repeat.
+    pub async fn send_unchecked(&self, request: &ApiRequest) -> Result<Response, Failure> {
+        request.check_names()?;
+        let is_repeatable = request.is_repeatable();
         let (mut tried, mut disk_full) = (Vec::new(), None);
         loop {
             let addr = self.addr().to_owned();
@@ -227,15 +233,15 @@ let is_repeatable = request.is_repeatable();
         }
     }
 
-/// Reads the JSON body of a response.
-pub async fn read<T>(&self, response: Response) -> Result<Reply<T>, Failure> {
-self.parse_reply(&response.bytes().await.map_err(|error| self.broken_connection(&error))?)
-}
+    /// Reads the JSON body of a response.
+    pub async fn read<T>(&self, response: Response) -> Result<Reply<T>, Failure> {
+        self.parse_reply(&response.bytes().await.map_err(|error| self.broken_connection(&error))?)
+    }
 
-pub fn parse_reply<T>(&self, json: &[u8]) -> Result<Reply<T>, Failure> {
-let json = serde_json::from_slice(json).map_err(|error| self.bad_answer(error.to_string()))?;
-Ok(Reply::new(json, self.addr()))
-}
+    pub fn parse_reply<T>(&self, json: &[u8]) -> Result<Reply<T>, Failure> {
+        let json = serde_json::from_slice(json).map_err(|error| self.bad_answer(error.to_string()))?;
+        Ok(Reply::new(json, self.addr()))
+    }
 
     /// Parses an id from an answer.
     pub fn parse_id<T: FromStr<Err = ParseIdError>>(&self, text: &str) -> Result<T, Failure> {
@@ -287,7 +293,6 @@ fn root_cause(error: &reqwest::Error) -> String {
     cause.to_string()
 }
 
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -310,8 +315,12 @@ mod tests {
     async fn dot_segments_in_names_are_refused() {
         let client = Client::new(&["127.0.0.1:9".to_owned()], "token").unwrap();
         for name in ["..", "."] {
-let operation = api::operations::variables::RemoveVariable { repo: "app".to_owned(), variable: name.to_owned(), environment: None };
-let failure = client.call(&operation).await.unwrap_err();
+            let operation = api::operations::variables::RemoveVariable {
+                repo: "app".to_owned(),
+                variable: name.to_owned(),
+                environment: None,
+            };
+            let failure = client.call(&operation).await.unwrap_err();
             assert!(matches!(failure, Failure::InvalidName { .. }), "{failure}");
         }
     }

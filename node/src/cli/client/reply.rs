@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use crate::cli::{Failure};
+use crate::cli::Failure;
 use api::page::Page;
 
 /// Serializes as the node sent it, so that `--json` also shows the fields of newer releases.

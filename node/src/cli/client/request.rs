@@ -5,7 +5,7 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, RequestBuilder};
 use serde::Serialize;
 
-use crate::cli::{Failure};
+use crate::cli::Failure;
 use api::Operation;
 
 /// A request that can be sent several times, to any node.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use super::local_node::Leftovers;
-use crate::cli::{output};
+use crate::cli::output;
 use crate::config::{self, Config};
 
 /// Prefix of the directories' names.

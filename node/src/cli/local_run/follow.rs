@@ -6,8 +6,6 @@ use std::pin::pin;
 use domain::{AttemptId, ClusterState, JobId, JobSpec, RunId, StepSpec};
 use futures::StreamExt as _;
 use futures::stream::{FuturesUnordered, try_unfold};
-use reqwest::Method;
-use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::job_output::{JobOutput, OutputStream};
@@ -18,9 +16,9 @@ use crate::cli::interrupts::Interrupts;
 use crate::cli::logs::reader::LogReader;
 use crate::cli::run_stream::RunStream;
 use crate::cli::target::{Target, job_status};
-use crate::cli::{Client, Failure, times, output, run_view};
+use crate::cli::{Client, Failure, output, run_view, times};
 use api::dto::{JobView, RunView};
-use api::operations::runs::{CancelRun};
+use api::operations::runs::CancelRun;
 
 pub struct FinishedRun {
     /// The finished run.

@@ -22,8 +22,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use domain::{Command, DeliveryId, DeliveryState, Event, Reply, RepoName, RunId, Timestamp};
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::interrupts::Interrupts;
@@ -31,9 +30,9 @@ use super::lint::{self, Format};
 use super::{Failure, dispatches, input, output, plan, run_view, runs, table, times};
 use crate::config::Config;
 use api::dto::{self, RunView};
-use api::operations::variables::{PutVariable};
-use api::operations::secrets::{PutSecret};
-use api::operations::repos::{PutRepo};
+use api::operations::repos::PutRepo;
+use api::operations::secrets::PutSecret;
+use api::operations::variables::PutVariable;
 use checkout::Checkout;
 use follow::FinishedRun;
 use git_server::GitServer;
@@ -252,15 +251,15 @@ async fn register(
         builds_merge: Some(false),
         ..body
     };
-client.call_with(&PutRepo { repo: repo.to_string() }, &body).await?;
-for (secret, value) in secrets {
-let operation = PutSecret { repo: repo.to_string(), secret, environment: None };
-client.call_with(&operation, &dto::PutSecret { value: Some(value), limits: None }).await?;
-}
-for (variable, value) in variables.iter().cloned() {
-let operation = PutVariable { repo: repo.to_string(), variable, environment: None };
-client.call_with(&operation, &dto::PutVariable { value }).await?;
-}
+    client.call_with(&PutRepo { repo: repo.to_string() }, &body).await?;
+    for (secret, value) in secrets {
+        let operation = PutSecret { repo: repo.to_string(), secret, environment: None };
+        client.call_with(&operation, &dto::PutSecret { value: Some(value), limits: None }).await?;
+    }
+    for (variable, value) in variables.iter().cloned() {
+        let operation = PutVariable { repo: repo.to_string(), variable, environment: None };
+        client.call_with(&operation, &dto::PutVariable { value }).await?;
+    }
     Ok(())
 }
 

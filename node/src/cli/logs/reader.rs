@@ -6,19 +6,19 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use domain::{AttemptId, JobId};
+use reqwest::Response;
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Method, Response};
 
 use super::selection::LogSelection;
 use super::sink::Sink;
+use crate::cli::client::ApiRequest;
 use crate::cli::event_stream::{EventStream, ReconnectPolicy, Retries, to_stderr};
 use crate::cli::run_stream::RunStream;
 use crate::cli::sse::{Event, Parser};
-use crate::cli::{Client, Failure, target, output};
+use crate::cli::{Client, Failure, output};
 use api::dto::{AttemptView, StepEvent};
-use api::operations::jobs::{GetAttempt};
-use api::operations::logs::{ReadLog};
-use crate::cli::client::{ApiRequest};
+use api::operations::jobs::GetAttempt;
+use api::operations::logs::ReadLog;
 
 /// Reads the output of attempts and writes it to a sink.
 pub struct LogReader {
@@ -86,7 +86,8 @@ impl LogReader {
         }
     }
 
-    fn read_log(&self, attempt: AttemptId, from: u64) -> ReadLog { self.selection.to_operation(attempt, from, self.started.get() != Some(attempt.job))
+    fn read_log(&self, attempt: AttemptId, from: u64) -> ReadLog {
+        self.selection.to_operation(attempt, from, self.started.get() != Some(attempt.job))
     }
 
     /// Writes one answer. A node of the first release sends text instead of events.
@@ -175,7 +176,8 @@ impl LogReader {
     async fn fetch_attempt(&self, attempt: AttemptId) -> Result<AttemptView, Failure> {
         let mut backoff = Retries::new(ReconnectPolicy::default(), to_stderr());
         loop {
-            match self.client.get(&GetAttempt { job: attempt.job.to_string(), number: attempt.number }).await {
+            match self.client.get(&GetAttempt { job: attempt.job.to_string(), number: attempt.number }).await
+            {
                 Err(failure) if failure.is_temporary() => backoff.wait(failure).await?,
                 answer => return answer,
             }

@@ -1,10 +1,9 @@
 //! The options that select a part of a log, and the query that asks for it.
 
+use api::operations::logs::ReadLog;
 use chrono::{DateTime, Local, NaiveDateTime, TimeZone};
 use common::duration;
 use domain::AttemptId;
-use api::operations::logs::{ReadLog};
-
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct LogSelection {
@@ -29,10 +28,19 @@ impl LogSelection {
         self.step.is_some() || self.since.is_some()
     }
 
-/// Only the first request for a job asks for its last lines. Later ones continue at `from`.
-pub fn to_operation(&self, attempt: AttemptId, from: u64, is_first: bool) -> ReadLog {
-ReadLog { job: attempt.job.to_string(), number: attempt.number, from: Some(from), step: self.step.clone(), since: self.since, tail: self.tail.filter(|_| is_first), timestamps: self.timestamps.then_some(true), ..ReadLog::default() }
-}
+    /// Only the first request for a job asks for its last lines. Later ones continue at `from`.
+    pub fn to_operation(&self, attempt: AttemptId, from: u64, is_first: bool) -> ReadLog {
+        ReadLog {
+            job: attempt.job.to_string(),
+            number: attempt.number,
+            from: Some(from),
+            step: self.step.clone(),
+            since: self.since,
+            tail: self.tail.filter(|_| is_first),
+            timestamps: self.timestamps.then_some(true),
+            ..ReadLog::default()
+        }
+    }
 }
 
 /// Parses an age or a time into milliseconds since 1970.

@@ -11,7 +11,7 @@ use domain::AttemptId;
 use serde_json::json;
 
 use super::screen::Screen;
-use crate::cli::{Failure, table, output};
+use crate::cli::{Failure, output, table};
 use api::dto::StepEvent;
 use api::logs::text::{Stamps, timestamp};
 

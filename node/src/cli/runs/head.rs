@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::cli::git::Git;
-use crate::cli::{Client, Failure, resolve, output, run_view};
+use crate::cli::{Client, Failure, output, resolve, run_view};
 use api::dto::RunView;
+use api::operations::run_list::ListRuns;
 use api::page;
-use api::operations::run_list::{ListRuns};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A commit that was built on another branch may never be built on this one.
@@ -19,7 +19,7 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
     let git = Git::at(Path::new("."));
     let head = git.run(&["rev-parse", "--verify", "HEAD"]).await?;
     let commit = run_view::short_commit(&head);
-let filter = ListRuns { commit: Some(head), ..ListRuns::default() };
+    let filter = ListRuns { commit: Some(head), ..ListRuns::default() };
     let started = Instant::now();
     let mut found = resolve::find_runs(client, &filter, page::MAX).await?;
     if found.is_empty() && is_unpushed(&git).await? {

@@ -6,7 +6,7 @@ use crate::cli::pagination::{self, Limit, ListFormat};
 use crate::cli::run_view::{branch, label, status};
 use crate::cli::{Client, Failure, table, times};
 use api::dto::RunView;
-use api::operations::run_list::{ListRuns};
+use api::operations::run_list::ListRuns;
 
 /// Longest title to show on a terminal, in characters.
 const MAX_TITLE: usize = 40;
@@ -43,8 +43,20 @@ pub struct ListArgs {
 }
 
 pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {
-let page_request = |limit, cursor| ListRuns { limit, cursor, repo: args.repo.clone(), outcome: args.outcome.clone(), branch: args.branch.clone(), event: args.event.clone(), sender: args.sender.clone(), workflow: args.workflow.clone(), commit: args.commit.clone(), search: args.search.clone(), ..ListRuns::default() };
-let list = pagination::fetch(client, args.limit, page_request).await?;
+    let page_request = |limit, cursor| ListRuns {
+        limit,
+        cursor,
+        repo: args.repo.clone(),
+        outcome: args.outcome.clone(),
+        branch: args.branch.clone(),
+        event: args.event.clone(),
+        sender: args.sender.clone(),
+        workflow: args.workflow.clone(),
+        commit: args.commit.clone(),
+        search: args.search.clone(),
+        ..ListRuns::default()
+    };
+    let list = pagination::fetch(client, args.limit, page_request).await?;
     let show = if std::io::stdout().is_terminal() {
         let columns = &["run", "outcome", "title", "workflow", "branch", "event", "took", "created"];
         ListFormat { noun: "runs", columns, row: &row_for_terminal }

@@ -1,19 +1,18 @@
 //! `troupe run show`.
 
 use domain::{JobId, RunId};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::nodes::NodeNames;
 use crate::cli::run_view::{exit_code, short_commit, suggest_next};
-use crate::cli::{Client, Failure, jobs, table, times, output};
+use crate::cli::{Client, Failure, jobs, output, table, times};
 use api::dto::{ActionView, AnnotationView, AttemptView, RunView};
-use api::page::Page;
-use api::operations::jobs::{ListAttempts};
-use api::operations::runs::{GetRun};
+use api::operations::jobs::ListAttempts;
+use api::operations::runs::GetRun;
 
 pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result<u8, Failure> {
     let answer = client.call(&GetRun { run: id.to_string() }).await?;
-let (run, mut report) = (answer.parse()?, json!(answer));
+    let (run, mut report) = (answer.parse()?, json!(answer));
     let mut all = Vec::new();
     for index in 0..if steps { run.jobs.len() } else { 0 } {
         let job = JobId { run: id, index: index as u16 };

@@ -11,7 +11,7 @@ use ratatui::widgets::{Block, Borders, Paragraph, Row, Table, Wrap};
 use super::snapshot::Snapshot;
 use super::view::{Pane, View, run_id};
 use crate::cli::nodes::{self, NodeNames};
-use crate::cli::{colour, jobs, table, times, run_view};
+use crate::cli::{colour, jobs, run_view, table, times};
 use api::dto::{JobView, NodeView, RunView};
 
 /// With fewer lines for the panes, only the one with the focus is drawn.

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use crate::cli::{Client, Failure, times};
 use api::Code;
-use api::dto::{JobView, MemberRole, MemberView, NodeView, QueueView, RunView};
-use api::page::Page;
-use api::operations::nodes::{ListNodes};
-use api::operations::run_list::{ListRuns};
-use api::operations::jobs::{ListJobs};
-use api::operations::queue::{GetQueue};
-use api::operations::members::{ListMembers};
-use api::operations::runs::{GetRun};
+use api::dto::{JobView, MemberRole, MemberView, NodeView, RunView};
+use api::operations::jobs::ListJobs;
+use api::operations::members::ListMembers;
+use api::operations::nodes::ListNodes;
+use api::operations::queue::GetQueue;
+use api::operations::run_list::ListRuns;
+use api::operations::runs::GetRun;
 
 /// Maximum number of entries to fetch from each list.
 const LIMIT: usize = 100;
@@ -67,7 +66,7 @@ impl Snapshot {
         queue.extend(held);
 
         let newest = ListRuns { limit: Some(LIMIT), ..ListRuns::default() };
-let open = client.get(&ListRuns { outcome: Some("open".to_owned()), ..newest.clone() }).await?;
+        let open = client.get(&ListRuns { outcome: Some("open".to_owned()), ..newest.clone() }).await?;
         let mut runs = client.get(&newest).await?.items;
         let oldest = runs.last().map(|run| run.id.clone()).unwrap_or_default();
         runs.extend(open.items.into_iter().filter(|run| run.id < oldest));
@@ -109,7 +108,8 @@ async fn fetch_queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> 
 
 /// Returns the newest jobs in a state, the oldest of them first, and whether there are more.
 async fn fetch_newest_jobs(client: &Client, state: &str) -> Result<(Vec<JobView>, bool), Failure> {
-    let page = client.get(&ListJobs { limit: Some(LIMIT), cursor: None, state: Some(state.to_owned()) }).await?;
+    let page =
+        client.get(&ListJobs { limit: Some(LIMIT), cursor: None, state: Some(state.to_owned()) }).await?;
     Ok((page.items.into_iter().rev().collect(), page.next.is_some()))
 }
 
