@@ -9,7 +9,7 @@ use crate::config;
 const RESERVED_FILES: u64 = 1024;
 
 /// Raises the limit of open files as far as the system allows. If that is not enough, lowers the limit of
-/// HTTP connections: strangers who connect must not be able to use up the files that the log needs.
+/// HTTP connections: unauthenticated clients must not be able to use up the files that the log needs.
 pub fn fit_connection_limit(http: &mut config::Http) {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum

@@ -187,10 +187,10 @@ impl Server {
             incoming: Box::new(incoming),
             disk: Arc::new(LocalDisk),
             clock: Arc::new(SystemClock),
-            timings: timings(config),
+            timings: raft_timings(config),
             log_sizes: LogSizes { segment: config.raft.log_segment_mib << 20, ..LogSizes::default() },
             min_free: config.raft.min_free_mib << 20,
-            voting: voting(config),
+            voting: voting_options(config),
             compaction: Compaction::default(),
         }))
         .await?;
@@ -419,7 +419,7 @@ fn watch_secret_keys(
     reload
 }
 
-fn voting(config: &Config) -> Voting {
+fn voting_options(config: &Config) -> Voting {
     let dead_after = Duration::from_millis(config.cluster.dead_after_ms);
     Voting { max_voters: config.cluster.max_voters, dead_after }
 }
@@ -433,7 +433,7 @@ fn load_signer(config: &Config) -> Result<Option<transport::ca::Signer>, Error> 
     transport::ca::Signer::load(ca, key).map(Some).map_err(Error::CaKey)
 }
 
-fn timings(config: &Config) -> Timings {
+fn raft_timings(config: &Config) -> Timings {
     Timings {
         heartbeat: Duration::from_millis(config.raft.heartbeat_ms),
         election: Duration::from_millis(config.raft.election_ms),

@@ -44,9 +44,9 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Limit for the files, directories and links in one cache.
-const CACHE_ENTRIES: u64 = 500_000;
+const MAX_CACHE_ENTRIES: u64 = 500_000;
 /// How many times larger than its archive a cache may be. Zeros compress that well, but so do archive bombs.
-const CACHE_RATIO: u64 = 1000;
+const MAX_CACHE_RATIO: u64 = 1000;
 
 /// Why the actors of a node do not start.
 #[derive(Debug, thiserror::Error)]
@@ -254,9 +254,9 @@ fn attempt_options(
         artifacts: Limits { files: config.artifacts.files, bytes: config.artifacts.artifact_mib << 20 },
         artifacts_quota: Some(config.artifacts.repository_mib << 20).filter(|bytes| *bytes > 0),
         cache: caches::Limits {
-            entries: CACHE_ENTRIES,
+            entries: MAX_CACHE_ENTRIES,
             bytes: config.caches.cache_mib << 20,
-            ratio: CACHE_RATIO,
+            ratio: MAX_CACHE_RATIO,
         },
         caches_bytes: config.caches.repository_mib << 20,
         public_url: config.http.public_url.trim_end_matches('/').to_owned(),

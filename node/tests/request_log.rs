@@ -139,14 +139,19 @@ async fn access_log_is_off_by_default() {
     assert_eq!(node.lines_with("answered a request"), [""; 0]);
 }
 
-/// `node::api` is the API's target of release 0.2. The span must exist although its own target is at warn.
-#[tokio::test]
-async fn lines_of_a_request_carry_its_id_in_both_formats() {
-    let level = "level = 'warn,node::api=info'";
-    let line = LoggingNode::start(level).await.refusal_line("first").await;
-    assert!(line.contains("request{request_id=first}"), "{line}");
+/// `node::api` is the API's target in release 0.2. The span must exist although its own target is at warn.
+const OLD_API_TARGET: &str = "level = 'warn,node::api=info'";
 
-    let line = LoggingNode::start(&format!("{level}, format = 'json'")).await.refusal_line("second").await;
+#[tokio::test]
+async fn text_lines_of_a_request_carry_its_id() {
+    let line = LoggingNode::start(OLD_API_TARGET).await.refusal_line("first").await;
+    assert!(line.contains("request{request_id=first}"), "{line}");
+}
+
+#[tokio::test]
+async fn json_lines_of_a_request_carry_its_id_and_keep_their_keys() {
+    let line =
+        LoggingNode::start(&format!("{OLD_API_TARGET}, format = 'json'")).await.refusal_line("second").await;
     let line: Value = serde_json::from_str(&line).unwrap();
     assert_eq!(line["span"]["request_id"], "second");
     assert!(["timestamp", "level", "target"].iter().all(|key| line[key].is_string()), "{line}");

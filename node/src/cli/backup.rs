@@ -22,7 +22,7 @@ use api::dto::LostOutputView;
 use api::operations::backup::TakeBackup;
 
 /// Exit code when some logs or files are missing from the backup.
-const INCOMPLETE: u8 = 1;
+const EXIT_INCOMPLETE: u8 = 1;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -104,7 +104,7 @@ fn report_missing(blobs: Option<Beside>) -> u8 {
         let (logs, files) = (gap.logs, gap.files);
         output::notice(&format!("{logs} logs and {files} files of {} are missing: {}", gap.node, gap.why));
     }
-    if missing.is_empty() { 0 } else { INCOMPLETE }
+    if missing.is_empty() { 0 } else { EXIT_INCOMPLETE }
 }
 
 /// Describes a backup as JSON.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use common::duration;
 
-use super::failure::REFUSED;
+use super::failure::EXIT_REFUSED;
 use super::pagination::ListFormat;
 use super::{
     Client, Failure, backup, confirm_removal, lost_output, output, recover, reseed, restore, storage, table,
@@ -77,7 +77,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::Remove { member, dry_run: false } => {
             if !json && !confirm_removal::confirm_member(client, &member).await? {
-                return Ok(REFUSED);
+                return Ok(EXIT_REFUSED);
             }
 
             let answer = client.call(&RemoveMember { member }).await?;

@@ -28,13 +28,13 @@ pub fn for_state(text: &str) -> Option<AnsiColor> {
 
 /// Colours a state for the standard output.
 #[must_use]
-pub fn state(text: &str) -> String {
+pub fn paint_state(text: &str) -> String {
     paint(text, Style::new().fg_color(for_state(text).map(Into::into)))
 }
 
 /// Makes a heading bold for the standard output.
 #[must_use]
-pub fn heading(text: &str) -> String {
+pub fn paint_heading(text: &str) -> String {
     paint(text, Style::new().bold())
 }
 

@@ -53,7 +53,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::Set { repo, name, approval, no_approval, prevent_self_review, refs, any_ref, wait } => {
             let refs = (any_ref || !refs.is_empty()).then_some(refs);
-            // Nobody who adds a rule means to remove the approval.
+            // Setting only refs or a timer must not remove the approval.
             let approval = (approval || no_approval || refs.is_none() && wait.is_none()).then_some(approval);
             let body = dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait };
             let answer = client

@@ -57,7 +57,7 @@ impl Retries {
 
     /// Allows at least one more failure, for callers that decide themselves when to give up. The waits stay
     /// long.
-    pub fn allow_another(&mut self) {
+    pub fn allow_another_retry(&mut self) {
         self.failures = self.failures.min(self.policy.tries.saturating_sub(1));
     }
 

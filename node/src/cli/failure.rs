@@ -13,11 +13,11 @@ use crate::server::Error as ServerError;
 use api::Code;
 
 /// The exit code of temporary failures, where a retry can help.
-pub(super) const UNAVAILABLE: u8 = 5;
+pub(super) const EXIT_UNAVAILABLE: u8 = 5;
 /// The exit code when an action is not allowed, or the user declined it.
-pub(super) const REFUSED: u8 = 4;
+pub(super) const EXIT_REFUSED: u8 = 4;
 /// The exit code of a node that was removed: starting it again does not help.
-const REMOVED: u8 = 7;
+const EXIT_REMOVED: u8 = 7;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
@@ -169,7 +169,7 @@ impl Failure {
             | Self::Unanswered { .. }
             | Self::BadAnswer { .. }
             | Self::ConnectionBroken { .. }
-            | Self::BadBackup { .. } => UNAVAILABLE,
+            | Self::BadBackup { .. } => EXIT_UNAVAILABLE,
             Self::Config(_)
             | Self::InvalidAddress { .. }
             | Self::InvalidToken
@@ -201,15 +201,15 @@ impl Failure {
                 | ServerError::CaKey(_),
             )
             | Self::Join(JoinError::Address { .. } | JoinError::Name(_)) => 2,
-            Self::NodeStillRunning { .. } => REFUSED,
-            Self::Server(ServerError::Removed { .. }) => REMOVED,
-            Self::Join(JoinError::Request(JoinRequestError::Unavailable(_))) => UNAVAILABLE,
+            Self::NodeStillRunning { .. } => EXIT_REFUSED,
+            Self::Server(ServerError::Removed { .. }) => EXIT_REMOVED,
+            Self::Join(JoinError::Request(JoinRequestError::Unavailable(_))) => EXIT_UNAVAILABLE,
             Self::Join(
                 JoinError::Request(JoinRequestError::Refused(_))
                 | JoinError::AlreadyNode { .. }
                 | JoinError::OtherCa { .. },
-            ) => REFUSED,
-            Self::LocalNode(LocalNodeError::Engine { .. }) => UNAVAILABLE,
+            ) => EXIT_REFUSED,
+            Self::LocalNode(LocalNodeError::Engine { .. }) => EXIT_UNAVAILABLE,
             Self::WarmUpFailed { .. }
             | Self::FailoverTimeout { .. }
             | Self::HookFailed { .. }
@@ -226,7 +226,7 @@ impl Failure {
             | Self::ShorterRetention { .. }
             | Self::NoToken
             | Self::Transport(transport::Error::Exists { .. })
-            | Self::Recover(RecoverError::NotEmpty { .. }) => REFUSED,
+            | Self::Recover(RecoverError::NotEmpty { .. }) => EXIT_REFUSED,
             Self::Telemetry(_)
             | Self::Server(_)
             | Self::Transport(_)
@@ -244,7 +244,7 @@ impl Failure {
     /// True when the same request may succeed later or at another node.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
-        self.exit_code() == UNAVAILABLE
+        self.exit_code() == EXIT_UNAVAILABLE
     }
 
     /// True when the output's node cannot be reached, or the connection broke.

@@ -44,7 +44,7 @@ pub struct Git {
 
 impl Git {
     #[must_use]
-    pub fn at(dir: &Path) -> Self {
+    pub fn in_dir(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), env: Vec::new() }
     }
 

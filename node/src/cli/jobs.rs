@@ -62,24 +62,24 @@ pub fn row(job: &JobView, names: &NodeNames) -> Vec<String> {
     vec![
         job.id.clone(),
         job.key.clone(),
-        state(job),
-        names.display(node(job)).to_owned(),
+        format_state(job),
+        names.display(current_node(job)).to_owned(),
         job.attempts.to_string(),
-        times::elapsed(job.started_at.filter(|_| node(job).is_some()), job.finished_at),
+        times::elapsed(job.started_at.filter(|_| current_node(job).is_some()), job.finished_at),
         table::or_dash(reason(job).as_deref()),
     ]
 }
 
 /// Returns the state or outcome, and whether a cancel is under way.
 #[must_use]
-pub fn state(job: &JobView) -> String {
+pub fn format_state(job: &JobView) -> String {
     let cancelling = job.cancel_requested && job.outcome.is_none();
     format!("{}{}", job_status(job), if cancelling { ", cancelling" } else { "" })
 }
 
 /// Returns the node that has the job or had it at the end. A job that waits again is on no node.
 #[must_use]
-pub fn node(job: &JobView) -> Option<&str> {
+pub fn current_node(job: &JobView) -> Option<&str> {
     job.node.as_deref().filter(|_| matches!(job.state.as_str(), "placed" | "running" | "finished"))
 }
 

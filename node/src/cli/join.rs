@@ -45,7 +45,7 @@ pub enum Error {
 pub async fn join(config: &Config, ticket: &Ticket) -> Result<(), Error> {
     let data = &config.node.data_dir;
     let _lock = server::lock_data_dir(data)?;
-    let pending = PendingJoin::at(data);
+    let pending = PendingJoin::in_data_dir(data);
     let mark = || marked_joined(data).map_err(file_error("read the joined mark in", data));
     if mark()?.is_some() && !pending.has_started() {
         tracing::info!("this machine has already joined; the token is not used");
@@ -96,19 +96,19 @@ struct PendingJoin {
 }
 
 impl PendingJoin {
-    fn at(data_dir: &Path) -> Self {
+    fn in_data_dir(data_dir: &Path) -> Self {
         Self { dir: data_dir.join("join") }
     }
 
     fn has_started(&self) -> bool {
-        self.csr().exists()
+        self.csr_path().exists()
     }
 
-    fn csr(&self) -> PathBuf {
+    fn csr_path(&self) -> PathBuf {
         self.dir.join("request.pem")
     }
 
-    fn key(&self) -> PathBuf {
+    fn key_path(&self) -> PathBuf {
         self.dir.join("key.pem")
     }
 
@@ -116,28 +116,28 @@ impl PendingJoin {
     /// request always has its key.
     fn request(&self, name: &transport::PeerName) -> Result<String, Error> {
         if self.has_started() {
-            return fs::read_to_string(self.csr()).map_err(file_error("read", &self.csr()));
+            return fs::read_to_string(self.csr_path()).map_err(file_error("read", &self.csr_path()));
         }
         let request = transport::ca::request(name)?;
         fs::create_dir_all(&self.dir).map_err(file_error("create", &self.dir))?;
-        write(&self.key(), &request.key_pem, 0o600)?;
-        write(&self.csr(), &request.csr_pem, 0o644)?;
+        write_atomically(&self.key_path(), &request.key_pem, 0o600)?;
+        write_atomically(&self.csr_path(), &request.csr_pem, 0o644)?;
         Ok(request.csr_pem)
     }
 
     /// Writes the certificates and the key to their configured paths, and removes the request.
     fn install(&self, config: &Config, papers: &Papers) -> Result<(), Error> {
-        let key = fs::read_to_string(self.key()).map_err(file_error("read", &self.key()))?;
+        let key = fs::read_to_string(self.key_path()).map_err(file_error("read", &self.key_path()))?;
         let ca = &config.cluster.ca;
         match fs::read_to_string(ca) {
             Ok(existing) if existing.trim() == papers.ca.trim() => {}
             Ok(_) => return Err(Error::OtherCa { path: ca.clone() }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => write(ca, &papers.ca, 0o644)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => write_atomically(ca, &papers.ca, 0o644)?,
             Err(error) => return Err(file_error("read", ca)(error)),
         }
-        write(&config.cluster.key, &key, 0o600)?;
-        write(&config.cluster.cert, &papers.certificate, 0o644)?;
-        for path in [self.csr(), self.key()] {
+        write_atomically(&config.cluster.key, &key, 0o600)?;
+        write_atomically(&config.cluster.cert, &papers.certificate, 0o644)?;
+        for path in [self.csr_path(), self.key_path()] {
             fs::remove_file(&path).map_err(file_error("remove", &path))?;
         }
         fs::remove_dir(&self.dir).map_err(file_error("remove", &self.dir))
@@ -150,7 +150,7 @@ fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Er
 }
 
 /// Writes a file atomically: to a temporary path first, then synced and renamed.
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
+fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
     let temporary = path.with_extension("new");
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let write = || {

@@ -80,7 +80,7 @@ impl LiveView {
             if line.is_finished() {
                 continue;
             }
-            let text = job_line(job, &self.names, width, now, colour::state);
+            let text = job_line(job, &self.names, width, now, colour::paint_state);
             if job.outcome.is_some() {
                 line.set_style(style("  {wide_msg}"));
                 line.finish_with_message(text);
@@ -109,7 +109,7 @@ fn job_line(job: &JobView, names: &NodeNames, width: usize, now: u64, paint: fn(
     let elapsed = since.map_or_else(|| "-".to_owned(), |since| duration::format(until.saturating_sub(since)));
     let again = if job.attempts > 1 { format!("  attempt {}", job.attempts) } else { String::new() };
     let why = jobs::reason(job).map(|why| format!("  {}", table::sanitize(&why))).unwrap_or_default();
-    let (key, node) = (table::sanitize(&job.key), table::sanitize(names.display(jobs::node(job))));
+    let (key, node) = (table::sanitize(&job.key), table::sanitize(names.display(jobs::current_node(job))));
     let state = paint(&format!("{:<9}", table::sanitize(job_status(job))));
     format!("{key:width$}  {state}  {node:<12}  {elapsed:<6}{again}{why}")
 }

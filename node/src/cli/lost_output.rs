@@ -1,6 +1,6 @@
 //! `troupe cluster forget-lost`, and the list of lost logs and artifacts that other commands print.
 
-use super::failure::REFUSED;
+use super::failure::EXIT_REFUSED;
 use super::{Client, Failure, output, storage, table};
 use api::dto::{LostItem, LostOutputView};
 use api::operations::storage::{ForgetLostOutput, GetLostOutput};
@@ -26,7 +26,7 @@ pub(super) async fn run(client: &Client, yes: bool, json: bool) -> Result<u8, Fa
         "no member has a copy of {summary}; nothing was changed. If the disk of a removed node has survived, run \
          `troupe cluster reseed --config FILE` there and start it. Otherwise run this again with --yes"
     ));
-    Ok(REFUSED)
+    Ok(EXIT_REFUSED)
 }
 
 /// Counts what is lost in words. None if nothing is.

@@ -152,12 +152,12 @@ enum Command {
     #[command(subcommand)]
     Workflow(workflows::Command),
     #[command(flatten)]
-    Remote(Box<Remote>),
+    Remote(Box<RemoteCommand>),
 }
 
 /// Commands that send requests to a node.
 #[derive(Debug, Subcommand)]
-enum Remote {
+enum RemoteCommand {
     /// Submit an ad hoc job and print its run's id.
     Submit(submit::Args),
     /// List runs, newest first.
@@ -317,37 +317,37 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
     Ok(0)
 }
 
-async fn run_remote(client: &Client, command: Remote, json: bool) -> Result<u8, Failure> {
+async fn run_remote(client: &Client, command: RemoteCommand, json: bool) -> Result<u8, Failure> {
     match command {
-        Remote::Submit(args) => submit::run(client, args, json).await,
-        Remote::Runs(args) => runs::list(client, &args, json).await,
-        Remote::Run(command) => runs::run(client, command, json).await,
-        Remote::Jobs(args) => jobs::list(client, &args, json).await,
-        Remote::Job(command) => jobs::run(client, &command, json).await,
-        Remote::Why(target) => why::run(client, &target, json).await,
-        Remote::Plan(args) => why::plan(client, args, json).await,
-        Remote::Queue(args) => queue::run(client, &args, json).await,
-        Remote::Logs(args) => logs::run(client, &args, json).await,
-        Remote::Artifacts(args) => artifacts::run(client, &args, json).await,
-        Remote::Top => top::run(client, json).await,
-        Remote::Ui { target } => ui::run(client, target.as_ref(), json).await,
-        Remote::Events(args) => events::run(client, args, json).await,
-        Remote::Notify(command) => notify::run(client, command, json).await,
-        Remote::Nodes => nodes::list(client, json).await,
-        Remote::Drain(args) => drain::run(client, &args, json).await,
-        Remote::Repo(command) => repos::run(client, command, json).await,
-        Remote::Secret(command) => secrets::run(client, command, json).await,
-        Remote::Variable(command) => variables::run(client, command, json).await,
-        Remote::Environment(command) => environments::run(client, command, json).await,
-        Remote::Cache(command) => caches::run(client, command, json).await,
-        Remote::Dispatch(args) => dispatches::dispatch(client, args, json).await,
-        Remote::Event(args) => dispatches::event(client, args, json).await,
-        Remote::Delivery(args) => deliveries::run(client, args, json).await,
-        Remote::Token(command) => tokens::run(client, command, json).await,
-        Remote::Health => health::run(client, json).await,
-        Remote::Status => nodes::status(client, json).await,
-        Remote::Cluster(command) => cluster::run(client, command, json).await,
-        Remote::Bench(command) => bench::run(client, command, json).await,
+        RemoteCommand::Submit(args) => submit::run(client, args, json).await,
+        RemoteCommand::Runs(args) => runs::list(client, &args, json).await,
+        RemoteCommand::Run(command) => runs::run(client, command, json).await,
+        RemoteCommand::Jobs(args) => jobs::list(client, &args, json).await,
+        RemoteCommand::Job(command) => jobs::run(client, &command, json).await,
+        RemoteCommand::Why(target) => why::run(client, &target, json).await,
+        RemoteCommand::Plan(args) => why::plan(client, args, json).await,
+        RemoteCommand::Queue(args) => queue::run(client, &args, json).await,
+        RemoteCommand::Logs(args) => logs::run(client, &args, json).await,
+        RemoteCommand::Artifacts(args) => artifacts::run(client, &args, json).await,
+        RemoteCommand::Top => top::run(client, json).await,
+        RemoteCommand::Ui { target } => ui::run(client, target.as_ref(), json).await,
+        RemoteCommand::Events(args) => events::run(client, args, json).await,
+        RemoteCommand::Notify(command) => notify::run(client, command, json).await,
+        RemoteCommand::Nodes => nodes::list(client, json).await,
+        RemoteCommand::Drain(args) => drain::run(client, &args, json).await,
+        RemoteCommand::Repo(command) => repos::run(client, command, json).await,
+        RemoteCommand::Secret(command) => secrets::run(client, command, json).await,
+        RemoteCommand::Variable(command) => variables::run(client, command, json).await,
+        RemoteCommand::Environment(command) => environments::run(client, command, json).await,
+        RemoteCommand::Cache(command) => caches::run(client, command, json).await,
+        RemoteCommand::Dispatch(args) => dispatches::dispatch(client, args, json).await,
+        RemoteCommand::Event(args) => dispatches::event(client, args, json).await,
+        RemoteCommand::Delivery(args) => deliveries::run(client, args, json).await,
+        RemoteCommand::Token(command) => tokens::run(client, command, json).await,
+        RemoteCommand::Health => health::run(client, json).await,
+        RemoteCommand::Status => nodes::status(client, json).await,
+        RemoteCommand::Cluster(command) => cluster::run(client, command, json).await,
+        RemoteCommand::Bench(command) => bench::run(client, command, json).await,
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use domain::NodeId;
 
-use super::failure::UNAVAILABLE;
+use super::failure::EXIT_UNAVAILABLE;
 use super::pagination::ListFormat;
 use super::{Client, Failure, health, output, storage, table, times};
 use api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
@@ -120,7 +120,7 @@ pub fn state(node: &NodeView) -> &'static str {
 pub async fn status(client: &Client, json: bool) -> Result<u8, Failure> {
     let answer = client.call(&GetCluster {}).await?;
     let cluster = answer.parse()?;
-    let code = if cluster.leader.is_some() { 0 } else { UNAVAILABLE };
+    let code = if cluster.leader.is_some() { 0 } else { EXIT_UNAVAILABLE };
     if json {
         return output::print_json(&answer).map(|()| code);
     }

@@ -7,7 +7,7 @@ use raft_store::NodeAddress;
 use raft_store::recovery::{Found, Recovery};
 use serde_json::json;
 
-use super::failure::REFUSED;
+use super::failure::EXIT_REFUSED;
 use super::{Failure, join, lost_output, output, restore, table, times};
 use crate::config::Config;
 use crate::server::{self, Error};
@@ -36,7 +36,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
             "nothing was changed. Make sure that all other nodes are stopped for good and that none has a later last entry. \
              Then run this again with --yes: this node becomes the only member of a new cluster, with all its data",
         );
-        return Ok(REFUSED);
+        return Ok(EXIT_REFUSED);
     }
     restore::check_retention(&state, &config)?;
     let address =

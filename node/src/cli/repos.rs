@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use domain::RepoName;
 
-use super::failure::REFUSED;
+use super::failure::EXIT_REFUSED;
 use super::pagination::{self, Limit, ListFormat};
 use super::{Client, Failure, confirm_removal, input, output, table, times};
 use api::dto::{self, PutStatuses, RepoPut, RepoView};
@@ -172,7 +172,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 && !json
                 && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await?
             {
-                return Ok(REFUSED);
+                return Ok(EXIT_REFUSED);
             }
             let answer = client.call_with(&PutRepo { repo: name.to_string() }, &body).await?;
             let RepoPut { existed, dropped_secrets, replaced, .. } = answer.parse()?;
@@ -214,7 +214,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::Remove { name, yes } => {
             if !yes && !json && !confirm_removal::confirm_repo(client, &name).await? {
-                return Ok(REFUSED);
+                return Ok(EXIT_REFUSED);
             }
             let answer = client.call(&RemoveRepo { repo: name.to_string() }).await?;
             output::print_result(&answer, &format!("repository {name} is removed; its runs stay"), json)?;

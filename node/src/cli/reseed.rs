@@ -1,7 +1,7 @@
 //! `troupe cluster reseed`: replaces a stopped node whose data is damaged by a new node of the same name, on
 //! the same machine. The others send it all their data.
 //!
-//! The rest of its log must not vote, since it may lack entries that the node acknowledged. So its old id is
+//! The old node must never vote again: its log may lack entries that it acknowledged. So its old id is
 //! removed permanently before any file is moved. The cluster refuses that while the old node has jobs and
 //! does not count as lost. If interrupted, the command can be run again; it starts over with what is left.
 
@@ -30,7 +30,7 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     // Taking the lock would create the directory, and hide a wrong path.
     fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let lock = server::lock_data_dir(data)?;
-    if let Some(old) = stopped_member(client, &config).await? {
+    if let Some(old) = find_stopped_member(client, &config).await? {
         client.call(&RemoveMember { member: old.id }).await?;
     }
     let request = NewToken { name: name.clone(), right: TokenRight::Join, expires_in_seconds: None };
@@ -53,20 +53,20 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
 
 /// The member with the name in this configuration. Fails if the leader still hears from it: the file may be that of
 /// another machine.
-async fn stopped_member(client: &Client, config: &Config) -> Result<Option<MemberView>, Failure> {
+async fn find_stopped_member(client: &Client, config: &Config) -> Result<Option<MemberView>, Failure> {
     let (name, enough) = (&config.node.name, config.raft.heartbeat_ms * MISSED_HEARTBEATS);
     let is_alive =
         |found: &Option<MemberView>| found.as_ref().and_then(|it| it.silent_ms).is_some_and(|ms| ms < enough);
-    let mut found = member(client, name).await?;
+    let mut found = find_member(client, name).await?;
     if is_alive(&found) {
         // It may have stopped a moment ago.
         tokio::time::sleep(Duration::from_millis(enough)).await;
-        found = member(client, name).await?;
+        found = find_member(client, name).await?;
     }
     if is_alive(&found) { Err(Failure::NodeStillRunning { name: name.clone() }) } else { Ok(found) }
 }
 
-async fn member(client: &Client, name: &str) -> Result<Option<MemberView>, Failure> {
+async fn find_member(client: &Client, name: &str) -> Result<Option<MemberView>, Failure> {
     let members = client.get(&ListMembers {}).await?.items;
     Ok(members.into_iter().find(|member| member.name == name))
 }

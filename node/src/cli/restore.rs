@@ -95,8 +95,7 @@ pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// A cluster of one node follows its own configuration at once, so a shorter retention would delete the runs that
-/// are being saved.
+/// A single node applies its configuration immediately, so a shorter retention would delete restored runs.
 pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(), Failure> {
     let own = config.queue.retention_hours;
     match state.settings.get(&RETENTION_HOURS.name.into()) {

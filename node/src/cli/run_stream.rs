@@ -27,8 +27,7 @@ impl RunStream {
         Self { stream: existing.stream.retry_if_not_found(), ..existing }
     }
 
-    /// Returns the run as it is, then after each change. A connection that broke starts again with the
-    /// current run.
+    /// Returns the next state of the run. After a reconnect, that is its current state again.
     pub async fn next(&mut self) -> Result<RunView, Failure> {
         let event = self.stream.next().await?;
         serde_json::from_str(&event.data).map_err(|error| self.client.bad_answer(error.to_string()))

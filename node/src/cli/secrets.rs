@@ -73,7 +73,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// None if they stay as they are. A list that is left out stays too: nobody who adds a limit means to lift another.
+    /// Returns None if no option changes the limits. Lists that no option names keep their stored values.
     async fn merge_with_stored(
         self,
         client: &Client,

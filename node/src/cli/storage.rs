@@ -38,7 +38,7 @@ pub(super) fn describe_output_counts(logs: u64, artifacts: u64, caches: u64) -> 
     some.map(|(count, noun)| text::count(count as usize, noun)).reduce(|list, next| format!("{list}, {next}"))
 }
 
-/// None from a node of release 0.1, and about a member that has never registered.
+/// Returns None if the node runs release 0.1, or if the member in question has never registered.
 async fn fetch_if_known<O>(client: &Client, operation: &O) -> Result<Option<O::Answer>, Failure>
 where
     O: Operation<Body = (), Answer: DeserializeOwned>,

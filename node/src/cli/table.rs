@@ -26,12 +26,12 @@ pub fn print(columns: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resul
     let mut out = std::io::stdout().lock();
     let state_column = columns.iter().position(|column| STATE_COLUMNS.contains(column));
     let mut lines = table.lines();
-    writeln!(out, "{}", colour::heading(lines.next().unwrap_or_default().trim_end()))?;
+    writeln!(out, "{}", colour::paint_heading(lines.next().unwrap_or_default().trim_end()))?;
     for (index, mut line) in lines.enumerate() {
         // Colours come after the layout, which would count their bytes as text.
         if let Some(cell) = state_column.and_then(|column| last_cell(&line, rows.get(index)?.get(..=column)?))
         {
-            line.replace_range(cell.clone(), &colour::state(&line[cell]));
+            line.replace_range(cell.clone(), &colour::paint_state(&line[cell]));
         }
         writeln!(out, "{}", line.trim_end())?;
     }
@@ -53,8 +53,11 @@ pub fn print_fields(fields: &[(&str, String)]) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     for (name, value) in shown() {
         for (at, line) in value.lines().enumerate() {
-            let line =
-                if STATE_COLUMNS.contains(name) { colour::state(&sanitize(line)) } else { sanitize(line) };
+            let line = if STATE_COLUMNS.contains(name) {
+                colour::paint_state(&sanitize(line))
+            } else {
+                sanitize(line)
+            };
             let name = if at == 0 { format!("{name}:") } else { String::new() };
             writeln!(out, "{name:width$}  {line}")?;
         }

@@ -32,7 +32,7 @@ pub async fn run(client: &Client, id: RunId, json: bool) -> Result<u8, Failure> 
             std::io::stdout(),
             "run {} {}",
             table::sanitize(&run.id),
-            colour::state(&table::sanitize(outcome))
+            colour::paint_state(&table::sanitize(outcome))
         )?;
         run_view::suggest_next(&run);
     }

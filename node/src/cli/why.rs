@@ -65,7 +65,7 @@ fn row(WhyView { job, reason, queue, .. }: &WhyView) -> Vec<String> {
     vec![
         job.id.clone(),
         job.key.clone(),
-        jobs::state(job),
+        jobs::format_state(job),
         table::or_dash(position.as_deref()),
         reason.clone(),
     ]
@@ -75,7 +75,7 @@ fn print_job(why: &WhyView) -> Result<(), Failure> {
     let job = &why.job;
     let mut fields = vec![
         ("job", format!("{} ({})", job.id, table::sanitize(&job.name))),
-        ("state", jobs::state(job)),
+        ("state", jobs::format_state(job)),
         ("reason", why.reason.clone()),
     ];
     fields.extend(why.last_attempt.clone().map(|reason| ("last attempt", reason)));

@@ -48,7 +48,7 @@ impl Devices {
         driver_devices.chain(self.paths.iter().map(|path| (path, Device::Path(path.clone()))))
     }
 
-    /// The cluster gives each id to one job, so a shared device gets one id per job. The further ids sort last,
+    /// The cluster assigns each id to one job, so a shared device gets several ids. The extra ids sort last,
     /// so that each device gets one job before any gets a second.
     fn to_device_kind(&self) -> DeviceKind {
         let mut devices = BTreeMap::new();
@@ -91,7 +91,7 @@ impl Node {
         self.devices.iter().map(|(kind, devices)| (kind.as_str().into(), devices.to_device_kind())).collect()
     }
 
-    /// The configured traits, with the attributes of this machine unless they are configured, too.
+    /// The configured traits, plus this machine's attributes. Configured attributes take precedence.
     pub(crate) fn traits(&self) -> NodeTraits {
         let configured = self.attributes.iter().map(|(name, value)| (name.clone(), value.0.clone()));
         let kinds = self.device_kinds().into_iter();
@@ -115,7 +115,7 @@ impl Node {
 }
 
 fn machine_attributes() -> [(String, String); 3] {
-    // Images name their platforms in this way.
+    // Use the names of container image platforms.
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

@@ -125,8 +125,7 @@ impl Connection {
         certificate: Option<HttpsCertificate>,
         shutdown: CancellationToken,
     ) {
-        // Events and logs are small writes without a response. Without nodelay, each could wait until the one
-        // before is acknowledged. If the connection is already closed, serving it reports that.
+        // Events and logs are small writes, which Nagle's algorithm would delay. If the connection is already closed, serving it reports that.
         drop(stream.set_nodelay(true));
         let Some(certificate) = certificate else { return self.serve(stream).await };
         let handshake = tokio::time::timeout(self.timeout, tls::accept(stream, &certificate));

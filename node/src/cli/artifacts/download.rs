@@ -39,7 +39,7 @@ pub async fn download_files(
     mut on_saved: impl FnMut(&ArtifactView, &Path) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     std::fs::create_dir_all(dir).map_err(|source| Failure::WriteFolder { path: dir.to_owned(), source })?;
-    let folder = Folder { path: dir, force };
+    let folder = DownloadFolder { path: dir, force };
     // Check all paths before the first download.
     files.iter().try_for_each(|(path, _)| folder.safe_path(path).map(drop))?;
     for files in files.chunk_by(|a, b| a.1.name == b.1.name) {
@@ -148,7 +148,7 @@ impl PartialFile<'_> {
             Err(error) => client.bad_answer(format!("cannot read the zip: {error}")),
         };
         let next = next_in_zip(zip).await.map_err(broken)?.filter(|(path, _)| *path == self.listed.path);
-        let (_, size) = next.ok_or_else(|| self.corrupt("it is missing in the zip".to_owned()))?;
+        let (_, size) = next.ok_or_else(|| self.corruption_error("it is missing in the zip".to_owned()))?;
         while self.size < size {
             self.write(&zip.at_most(size - self.size).await.map_err(broken)?)?;
         }
@@ -158,7 +158,7 @@ impl PartialFile<'_> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.size += bytes.len() as u64;
         if self.size > self.listed.size {
-            return Err(self.corrupt(format!("it has more than {} bytes", self.listed.size)));
+            return Err(self.corruption_error(format!("it has more than {} bytes", self.listed.size)));
         }
         self.digest.update(bytes);
         Ok(self.file.write_all(bytes)?)
@@ -166,26 +166,30 @@ impl PartialFile<'_> {
 
     fn verified(mut self) -> Result<NamedTempFile, Failure> {
         if self.size != self.listed.size {
-            return Err(self.corrupt(format!("it has {} bytes instead of {}", self.size, self.listed.size)));
+            return Err(
+                self.corruption_error(format!("it has {} bytes instead of {}", self.size, self.listed.size))
+            );
         }
         let found = hex::encode(self.digest.finalize_reset());
         if found != self.listed.sha256 {
-            return Err(self.corrupt(format!("its SHA-256 is {found} instead of {}", self.listed.sha256)));
+            return Err(
+                self.corruption_error(format!("its SHA-256 is {found} instead of {}", self.listed.sha256))
+            );
         }
         Ok(self.file)
     }
 
-    fn corrupt(&self, what: String) -> Failure {
+    fn corruption_error(&self, what: String) -> Failure {
         Failure::CorruptArtifact { path: self.listed.path.clone(), what }
     }
 }
 
-struct Folder<'a> {
+struct DownloadFolder<'a> {
     path: &'a Path,
     force: bool,
 }
 
-impl Folder<'_> {
+impl DownloadFolder<'_> {
     /// Returns the path for an artifact. It is always below the folder, and passes through no symbolic link.
     fn safe_path(&self, artifact: &str) -> Result<PathBuf, Failure> {
         let refuse = |why| Failure::UnsafePath { path: artifact.to_owned(), why };
@@ -230,7 +234,7 @@ mod tests {
     #[test]
     fn only_plain_relative_paths_have_a_place() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder { path: dir.path(), force: true };
+        let folder = DownloadFolder { path: dir.path(), force: true };
         for path in ["../x", "a/../../x", "/etc/x", "a//x", "", ".", "./x", "a/.", "a/", "x\0y"] {
             let refused = folder.safe_path(path);
             assert!(matches!(refused, Err(Failure::UnsafePath { .. })), "{path:?}: {refused:?}");
@@ -244,7 +248,7 @@ mod tests {
     fn a_link_in_the_folder_is_not_followed() {
         let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         std::os::unix::fs::symlink(outside.path(), dir.path().join("out")).unwrap();
-        let folder = Folder { path: dir.path(), force: true };
+        let folder = DownloadFolder { path: dir.path(), force: true };
         assert!(matches!(folder.safe_path("out/x"), Err(Failure::UnsafePath { .. })));
         // The link itself may be replaced by a file: that stays inside the folder.
         let mut file = NamedTempFile::new_in(dir.path()).unwrap();
@@ -258,9 +262,9 @@ mod tests {
     fn existing_files_stay_unless_forced() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("x"), "old").unwrap();
-        let folder = Folder { path: dir.path(), force: false };
+        let folder = DownloadFolder { path: dir.path(), force: false };
         assert!(matches!(folder.safe_path("x"), Err(Failure::FileExists { .. })));
         assert!(matches!(folder.safe_path("x/y"), Err(Failure::UnsafePath { .. })));
-        assert!(Folder { force: true, ..folder }.safe_path("x").is_ok());
+        assert!(DownloadFolder { force: true, ..folder }.safe_path("x").is_ok());
     }
 }

@@ -19,8 +19,8 @@ use crate::cli::event_stream::{ReconnectPolicy, Retries};
 use api::{Code, Problem};
 
 /// Number of cancels at once. Over HTTP this stays far below a node's connection limit.
-const AT_ONCE: usize = 64;
-const AT_ONCE_OVER_LINKS: usize = 1024;
+const CONCURRENT_CANCELS: usize = 64;
+const CONCURRENT_CANCELS_OVER_LINKS: usize = 1024;
 
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct CleanupReport {
@@ -45,15 +45,19 @@ pub async fn cancel_all(
         .collect();
     let (next, gave_up) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
     let mut workers = JoinSet::new();
-    let at_once = if matches!(submitter, Submitter::Links(_)) { AT_ONCE_OVER_LINKS } else { AT_ONCE };
+    let at_once = if matches!(submitter, Submitter::Links(_)) {
+        CONCURRENT_CANCELS_OVER_LINKS
+    } else {
+        CONCURRENT_CANCELS
+    };
     for index in 0..at_once.min(work.len()) {
         let (submitter, work, next) = (submitter.pinned_to(index), work.clone(), next.clone());
         let gave_up = gave_up.clone();
         workers.spawn(async move {
             let mut left = 0;
-            while let Some(what) = work.get(next.fetch_add(1, Ordering::Relaxed)) {
+            while let Some(item) = work.get(next.fetch_add(1, Ordering::Relaxed)) {
                 // After one run failed all retries, do not wait as long for every other run.
-                if gave_up.is_cancelled() || what.withdraw(&submitter).await.is_err() {
+                if gave_up.is_cancelled() || item.cancel_with_retries(&submitter).await.is_err() {
                     gave_up.cancel();
                     left += 1;
                 }
@@ -62,8 +66,8 @@ pub async fn cancel_all(
         });
     }
     let mut left = 0;
-    while let Some(of_one) = workers.join_next().await {
-        left += of_one.map_err(std::io::Error::other)?;
+    while let Some(left_by_worker) = workers.join_next().await {
+        left += left_by_worker.map_err(std::io::Error::other)?;
     }
     Ok(CleanupReport { cancelled: work.len() - left, left, seconds: begun.elapsed().as_secs_f64() })
 }
@@ -74,10 +78,10 @@ enum CleanupItem {
 }
 
 impl CleanupItem {
-    async fn withdraw(&self, submitter: &Submitter) -> Result<(), Failure> {
+    async fn cancel_with_retries(&self, submitter: &Submitter) -> Result<(), Failure> {
         let mut backoff = Retries::new(ReconnectPolicy::default(), Arc::new(|_| {}));
         loop {
-            match self.once(submitter).await {
+            match self.try_cancel(submitter).await {
                 // The run has already ended, or somebody else cancelled it.
                 Err(Failure::Problem(Problem { code: Code::Conflict, .. })) => return Ok(()),
                 Err(failure) if failure.is_temporary() => backoff.wait(failure).await?,
@@ -86,11 +90,11 @@ impl CleanupItem {
         }
     }
 
-    async fn once(&self, submitter: &Submitter) -> Result<(), Failure> {
+    async fn try_cancel(&self, submitter: &Submitter) -> Result<(), Failure> {
         let run = match self {
             Self::Run(run) => *run,
             Self::Unsure(keyed) => {
-                submitter.submit(keyed).await.map_err(|refused| submitter.failure(refused))?
+                submitter.submit(keyed).await.map_err(|refused| submitter.to_failure(refused))?
             }
         };
         submitter.cancel(run).await

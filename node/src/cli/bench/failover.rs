@@ -106,7 +106,7 @@ pub async fn run(http: &Client, args: Args, json: bool, stop: CancellationToken)
     if json {
         output::print_json(&report)?
     } else {
-        show(&report)?
+        print_report(&report)?
     }
     Ok(u8::from(stop.is_cancelled() || left > 0))
 }
@@ -124,17 +124,17 @@ impl Bench<'_> {
     async fn trial(&self, log: &mut SubmitLog) -> Result<Trial, Failure> {
         let index = self.warm_up(log).await?;
         let (leader, term) = self.wait_until_recovered(index).await?;
-        let ended = shell(&self.args.end, &leader);
-        let ((), trial) = tokio::try_join!(ended, self.submits(&leader, term, log))?;
+        let ended = run_hook(&self.args.end, &leader);
+        let ((), trial) = tokio::try_join!(ended, self.submit_until_new_leader(&leader, term, log))?;
         if let Some(back) = &self.args.back {
-            shell(back, &leader).await?;
+            run_hook(back, &leader).await?;
         }
         Ok(trial)
     }
 
     /// Submits once to open the links. Returns the log index that every node must reach.
     async fn warm_up(&self, log: &mut SubmitLog) -> Result<LogIndex, Failure> {
-        self.submit(log).await.map_err(|refused| self.submitter.failure(refused))?;
+        self.submit(log).await.map_err(|refused| self.submitter.to_failure(refused))?;
         let standings = self.client.standings();
         let furthest = standings.borrow().iter().map(|node| node.applied).max();
         Ok(furthest.unwrap_or_default())
@@ -157,7 +157,12 @@ impl Bench<'_> {
             .ok_or(Failure::FailoverTimeout { what: "all nodes to have one leader" })
     }
 
-    async fn submits(&self, leader: &str, term: u64, log: &mut SubmitLog) -> Result<Trial, Failure> {
+    async fn submit_until_new_leader(
+        &self,
+        leader: &str,
+        term: u64,
+        log: &mut SubmitLog,
+    ) -> Result<Trial, Failure> {
         let (leaders, begun) = (self.client.leadership(), Instant::now());
         let (mut last, mut longest) = (begun, Duration::ZERO);
         let (mut accepted, outcome_unknown) = (0, log.outcome_unknown.len());
@@ -184,7 +189,7 @@ impl Bench<'_> {
     }
 
     async fn submit(&self, log: &mut SubmitLog) -> Result<(), super::submitter::SubmitError> {
-        let keyed = self.work.keyed(0, log.number);
+        let keyed = self.work.submit_with_key(0, log.number);
         log.number += 1;
         // Count it as unsure until it is answered, even if this future is dropped.
         log.outcome_unknown.push(keyed.clone());
@@ -197,7 +202,7 @@ impl Bench<'_> {
     }
 }
 
-async fn shell(command: &str, leader: &str) -> Result<(), Failure> {
+async fn run_hook(command: &str, leader: &str) -> Result<(), Failure> {
     let status = tokio::process::Command::new("sh")
         .args(["-c", command])
         .env("TROUPE_LEADER", leader)
@@ -209,7 +214,7 @@ async fn shell(command: &str, leader: &str) -> Result<(), Failure> {
     Err(Failure::HookFailed { command: command.to_owned(), status: status.to_string() })
 }
 
-fn show(report: &Report) -> Result<(), Failure> {
+fn print_report(report: &Report) -> Result<(), Failure> {
     let columns =
         ["trials", "p50 ms", "p95 ms", "p99 ms", "max ms", "p50 over fdatasync", "unknown", "terms"];
     let of = |figure: fn(Summary) -> f64| format_figure(report.without_submits.map(figure));

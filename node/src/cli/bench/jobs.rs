@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::docker;
 use super::options::{NumberList, parse_list};
 use super::phases::{self, TimedJob};
-use super::rounds::{Measurements, rounds};
+use super::rounds::{Measurements, split_into_rounds};
 use super::statistics::{Latencies, Summary, format_figure, per_second, ratio};
 use crate::cli::{Client, Failure, output, table};
 use api::dto::{NodeView, Submit};
@@ -126,7 +126,7 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
     if json {
         output::print_json(&report)?
     } else {
-        show(&report)?
+        print_report(&report)?
     }
     let failed = report.stages.iter().any(|stage| stage.docker.failed + stage.troupe.failed > 0);
     Ok(u8::from(failed || stop.is_cancelled()))
@@ -150,7 +150,7 @@ async fn measure(
     stop: &CancellationToken,
 ) -> Result<Stage, Failure> {
     let jobs = args.jobs.map_or_else(|| (3 * at_once).max(10), |jobs| jobs as usize);
-    let sizes = rounds(jobs, args.rounds as usize);
+    let sizes = split_into_rounds(jobs, args.rounds as usize);
     let (mut docker_runs, mut troupe_jobs) = (Measurements::default(), Measurements::default());
     let mut turn = 0;
     for (round, size) in sizes.iter().enumerate() {
@@ -197,14 +197,14 @@ async fn measure(
 
 /// Fetches the phases of jobs. Called after the measurement, so as not to disturb it.
 async fn fetch_phases(client: &Client, timed: &[&TimedJob]) -> Result<Vec<Phase>, Failure> {
-    let mut all = phases::NAMES.map(|_| Latencies::default());
+    let mut all = phases::PHASE_NAMES.map(|_| Latencies::default());
     for one in timed {
         for (phase, latency) in phases::fetch_durations(client, one).await?.into_iter().enumerate() {
             all[phase].extend(latency.into_iter().collect());
         }
     }
     let phase = |(phase, latencies): (&'static str, Latencies)| Phase { phase, latency: latencies.summary() };
-    Ok(phases::NAMES.into_iter().zip(all).map(phase).collect())
+    Ok(phases::PHASE_NAMES.into_iter().zip(all).map(phase).collect())
 }
 
 impl JobStatistics {
@@ -232,7 +232,7 @@ impl JobStatistics {
     }
 }
 
-fn show(report: &Report) -> Result<(), Failure> {
+fn print_report(report: &Report) -> Result<(), Failure> {
     let columns =
         ["at once", "kind", "succeeded", "failed", "p50 ms", "p95 ms", "p99 ms", "max ms", "jobs/s"];
     table::print(&columns, report.stages.iter().flat_map(comparison_rows))?;

@@ -53,7 +53,7 @@ impl StageResult {
     }
 }
 
-/// Runs a stage to its end. On `stop`, only finishes the submits under way. Fails if a client cannot reach
+/// Runs a stage to its end. After `stop`, no new submit starts. Fails if a client cannot reach
 /// its node at the start.
 pub async fn run(
     submitter: &Submitter,
@@ -114,22 +114,22 @@ impl LoadClient {
             if number >= self.stage.max {
                 break;
             }
-            let keyed = self.work.keyed(self.stage.number, number);
+            let keyed = self.work.submit_with_key(self.stage.number, number);
             let since = Instant::now();
             match self.submitter.submit(&keyed).await {
                 Ok(run) => {
                     self.done.latencies.push(since.elapsed());
                     self.done.accepted.push(run);
                 }
-                Err(refused) => self.refused(keyed, refused).await,
+                Err(refused) => self.record_error(keyed, refused).await,
             }
         }
         self.done
     }
 
     /// Counts the refusal and waits as long as the node asks, but not past the end of the stage.
-    async fn refused(&mut self, keyed: KeyedSubmit, refused: SubmitError) {
-        *self.done.errors.entry(refused.what).or_default() += 1;
+    async fn record_error(&mut self, keyed: KeyedSubmit, refused: SubmitError) {
+        *self.done.errors.entry(refused.description).or_default() += 1;
         if refused.outcome_unknown {
             self.done.outcome_unknown.push(keyed);
         }

@@ -18,7 +18,7 @@ use api::operations::jobs::GetAttempt;
 use api::operations::runs::SubmitRun;
 
 /// The names of the phases, in order.
-pub const NAMES: [&str; 7] = [
+pub const PHASE_NAMES: [&str; 7] = [
     "sent to queued",
     "queued to placed",
     "placed to container started",
@@ -71,15 +71,15 @@ async fn fetch_attempt(client: &Client, timed: &TimedJob) -> Result<AttemptView,
     client.get(&GetAttempt { job: id.job.to_string(), number: id.number }).await
 }
 
-/// Returns the length of each phase in [`NAMES`], or `None` where the cluster recorded no time.
+/// Returns the length of each phase in [`PHASE_NAMES`], or `None` where the cluster recorded no time.
 pub async fn fetch_durations(
     client: &Client,
     timed: &TimedJob,
-) -> Result<[Option<Duration>; NAMES.len()], Failure> {
+) -> Result<[Option<Duration>; PHASE_NAMES.len()], Failure> {
     Ok(durations(timed, &fetch_attempt(client, timed).await?))
 }
 
-fn durations(timed: &TimedJob, attempt: &AttemptView) -> [Option<Duration>; NAMES.len()] {
+fn durations(timed: &TimedJob, attempt: &AttemptView) -> [Option<Duration>; PHASE_NAMES.len()] {
     let job = &timed.job;
     let times = [
         Some(timed.sent_at),

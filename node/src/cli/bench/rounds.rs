@@ -38,7 +38,7 @@ impl<T> Measurements<T> {
 
 /// Splits the work into rounds as evenly as possible. No round is empty.
 #[must_use]
-pub fn rounds(count: usize, rounds: usize) -> Vec<usize> {
+pub fn split_into_rounds(count: usize, rounds: usize) -> Vec<usize> {
     let rounds = rounds.clamp(1, count.max(1));
     (0..rounds).map(|round| count / rounds + usize::from(round < count % rounds)).filter(|n| *n > 0).collect()
 }
@@ -51,17 +51,17 @@ mod tests {
 
     #[test]
     fn rounds_are_even_and_make_up_the_whole() {
-        assert_eq!(rounds(10, 3), [4, 3, 3]);
-        assert_eq!(rounds(24, 3), [8, 8, 8]);
-        assert_eq!(rounds(2, 5), [1, 1]);
-        assert_eq!(rounds(0, 3), [0_usize; 0]);
+        assert_eq!(split_into_rounds(10, 3), [4, 3, 3]);
+        assert_eq!(split_into_rounds(24, 3), [8, 8, 8]);
+        assert_eq!(split_into_rounds(2, 5), [1, 1]);
+        assert_eq!(split_into_rounds(0, 3), [0_usize; 0]);
     }
 
     #[tokio::test]
     async fn no_more_than_allowed_run_at_once() {
         let (now, max) = (Cell::new(0_usize), Cell::new(0));
         let mut side = Measurements::default();
-        for count in rounds(7, 2) {
+        for count in split_into_rounds(7, 2) {
             let one = || async {
                 now.set(now.get() + 1);
                 max.set(max.get().max(now.get()));

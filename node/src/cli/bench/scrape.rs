@@ -73,7 +73,7 @@ impl Samples {
             if let Some(base) = histogram {
                 changes.push(self.histogram(before, base, labels, count));
             } else if self.has_kind(name, "counter") {
-                let series = series(name, labels);
+                let series = series_name(name, labels);
                 changes.push(MetricChange {
                     series,
                     count,
@@ -103,7 +103,7 @@ impl Samples {
         let of_bucket = self.values.keys().filter(|(name, _)| *name == bucket);
         let mut buckets: Vec<(f64, f64)> = of_bucket
             .filter_map(|(name, all)| {
-                let (bound, rest) = bound(all)?;
+                let (bound, rest) = split_bucket_bound(all)?;
                 (rest == labels).then(|| (bound, self.increase(before, name, all)))
             })
             .collect();
@@ -112,7 +112,7 @@ impl Samples {
             buckets.iter().find(|(_, increase)| *increase >= count * share).map(|(bound, _)| *bound)
         };
         MetricChange {
-            series: series(base, labels),
+            series: series_name(base, labels),
             count,
             mean: Some(self.increase(before, &format!("{base}_sum"), labels) / count),
             // Leave out the last bucket's bound: JSON has no infinity.
@@ -122,12 +122,12 @@ impl Samples {
     }
 }
 
-fn series(name: &str, labels: &str) -> String {
+fn series_name(name: &str, labels: &str) -> String {
     if labels.is_empty() { name.to_owned() } else { format!("{name}{{{labels}}}") }
 }
 
 /// Returns a bucket's bound and its other labels. Relies on `le` being the last label.
-fn bound(labels: &str) -> Option<(f64, &str)> {
+fn split_bucket_bound(labels: &str) -> Option<(f64, &str)> {
     let (rest, bound) = labels.rsplit_once("le=\"")?;
     let bound = bound.strip_suffix('"')?.parse().ok()?;
     Some((bound, rest.strip_suffix(',').unwrap_or(rest)))

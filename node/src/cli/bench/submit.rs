@@ -115,7 +115,7 @@ pub async fn run(client: &Client, args: Args, json: bool, stop: CancellationToke
     if json {
         output::print_json(&report)?
     } else {
-        show(&report)?
+        print_report(&report)?
     }
     Ok(u8::from(stop.is_cancelled() || report.stages.iter().any(StageReport::has_errors)))
 }
@@ -196,7 +196,7 @@ impl StageReport {
     }
 }
 
-fn show(report: &Report) -> Result<(), Failure> {
+fn print_report(report: &Report) -> Result<(), Failure> {
     let (bytes, dir) = (report.record_bytes, report.disk.display());
     output::notice(&format!(
         "baseline: {bytes} bytes appended to a file in {dir} and synced (fdatasync), one by one"
@@ -265,13 +265,13 @@ fn metric_rows(nodes: &[NodeMetrics]) -> impl Iterator<Item = Vec<String>> {
     let series: BTreeSet<&str> = all.collect();
     series.into_iter().map(|series| {
         let of = |node: &NodeMetrics| {
-            node.changes.iter().find(|change| change.series == series).map_or("-".to_owned(), cell)
+            node.changes.iter().find(|change| change.series == series).map_or("-".to_owned(), format_change)
         };
         [series.to_owned()].into_iter().chain(nodes.iter().map(of)).collect()
     })
 }
 
-fn cell(change: &scrape::MetricChange) -> String {
+fn format_change(change: &scrape::MetricChange) -> String {
     // The mean of a histogram in seconds is shown in milliseconds; a counter in seconds is a sum and stays.
     let (unit, scale) = if change.series.contains("_seconds") { (" ms", 1000.0) } else { ("", 1.0) };
     match change.mean {

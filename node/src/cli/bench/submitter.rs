@@ -69,7 +69,7 @@ pub enum Submitter {
 #[derive(Debug)]
 pub struct SubmitError {
     /// The status and code, or that there was no answer.
-    pub what: String,
+    pub description: String,
     /// True if the run may have been created anyway.
     pub outcome_unknown: bool,
     /// How long to wait before the next submit.
@@ -116,8 +116,8 @@ impl Submitter {
 
     pub async fn submit(&self, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
         match self {
-            Self::Http(client) => over_http(client, keyed).await,
-            Self::Links(client) => over_links(client, keyed).await,
+            Self::Http(client) => submit_over_http(client, keyed).await,
+            Self::Links(client) => submit_over_links(client, keyed).await,
         }
     }
 
@@ -138,15 +138,15 @@ impl Submitter {
 
     /// Converts a refusal to a failure of the command.
     #[must_use]
-    pub fn failure(&self, refused: SubmitError) -> Failure {
+    pub fn to_failure(&self, refused: SubmitError) -> Failure {
         match self {
-            Self::Http(client) => client.bad_answer(refused.what),
-            Self::Links(_) => Failure::Problem(Problem::new(Code::OutcomeUnknown, refused.what)),
+            Self::Http(client) => client.bad_answer(refused.description),
+            Self::Links(_) => Failure::Problem(Problem::new(Code::OutcomeUnknown, refused.description)),
         }
     }
 }
 
-async fn over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
+async fn submit_over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
     let run = NewRun { id: RunId::from_parts(api::now(), rand::random()), ..(*keyed.run).clone() };
     let command = Command::SubmitRun {
         digest: Sha256::digest(&keyed.body).into(),
@@ -155,7 +155,8 @@ async fn over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> Result<
         run,
         max_open_jobs: MAX_OPEN_JOBS,
     };
-    let refused = |what: String, outcome_unknown, wait| SubmitError { what, outcome_unknown, wait };
+    let refused =
+        |description: String, outcome_unknown, wait| SubmitError { description, outcome_unknown, wait };
     match client.propose(command).await {
         Ok(committed) => match committed.reply {
             Reply::Run { id, .. } => Ok(id),
@@ -175,35 +176,35 @@ async fn over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> Result<
     }
 }
 
-async fn over_http(client: &Client, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
+async fn submit_over_http(client: &Client, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
     let no_answer = |failure: &Failure| {
-        let what = match failure {
+        let description = match failure {
             Failure::Unreachable { .. } | Failure::ConnectionBroken { .. } => "no answer",
             _ => "an answer that makes no sense",
         };
-        SubmitError { what: what.to_owned(), outcome_unknown: true, wait: RETRY_DELAY }
+        SubmitError { description: description.to_owned(), outcome_unknown: true, wait: RETRY_DELAY }
     };
     let request =
         ApiRequest::with_encoded_body(&SubmitRun {}, keyed.body.clone()).idempotency_key(keyed.key.clone());
     let response = client.send_unchecked(&request).await.map_err(|failure| no_answer(&failure))?;
     let status = response.status();
     if !status.is_success() {
-        return Err(refusal(status, response).await);
+        return Err(read_error(status, response).await);
     }
     let created: RunMade =
         client.read(response).await.and_then(|reply| reply.parse()).map_err(|failure| no_answer(&failure))?;
     created.id.parse().map_err(|_| no_answer(&client.bad_answer(created.id)))
 }
 
-async fn refusal(status: StatusCode, response: Response) -> SubmitError {
+async fn read_error(status: StatusCode, response: Response) -> SubmitError {
     let after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
     let wait = after.and_then(|text| text.parse().ok()).map_or(RETRY_DELAY, Duration::from_secs);
     let code = response.json::<Problem>().await.ok().map(|problem| problem.code);
     let name = code.and_then(|code| Some(serde_json::to_value(code).ok()?.as_str()?.to_owned()));
-    let what = format!("{} {}", status.as_u16(), name.as_deref().unwrap_or("without a code"));
+    let description = format!("{} {}", status.as_u16(), name.as_deref().unwrap_or("without a code"));
     // All other codes mean that nothing was changed.
     SubmitError {
-        what,
+        description,
         outcome_unknown: matches!(code, None | Some(Code::OutcomeUnknown | Code::Internal)),
         wait,
     }

@@ -57,7 +57,7 @@ impl Workload {
     }
 
     #[must_use]
-    pub fn keyed(&self, stage: usize, number: usize) -> KeyedSubmit {
+    pub fn submit_with_key(&self, stage: usize, number: usize) -> KeyedSubmit {
         let key = format!("{}-{stage}-{number}", self.prefix);
         KeyedSubmit { key, body: self.body.clone(), run: self.run.clone() }
     }

@@ -14,15 +14,15 @@ use crate::cli::output;
 use crate::config::{self, Config};
 
 /// Prefix of the directories' names.
-const PREFIX: &str = "troupe-run-";
+const RUN_DIR_PREFIX: &str = "troupe-run-";
 /// Subdirectory with the data of the run's node.
-pub const DATA: &str = "data";
+pub const DATA_DIR: &str = "data";
 
 /// Creates the directory of a run. Only this user can read it, since it holds keys and sources. The run
 /// counts as alive until the file is dropped.
 pub fn create_run_dir(temporary: &Path) -> io::Result<(TempDir, File)> {
     let own = Permissions::from_mode(0o700);
-    let dir = tempfile::Builder::new().prefix(PREFIX).permissions(own).tempdir_in(temporary)?;
+    let dir = tempfile::Builder::new().prefix(RUN_DIR_PREFIX).permissions(own).tempdir_in(temporary)?;
     let lock = File::open(dir.path())?;
     // This does not block: nobody else locks a directory without a node's data.
     lock.lock()?;
@@ -54,13 +54,13 @@ fn find_abandoned(temporary: &Path) -> Vec<(PathBuf, File)> {
     let user = rustix::process::geteuid().as_raw();
     let Ok(entries) = std::fs::read_dir(temporary) else { return Vec::new() };
     let run_dirs = entries.flatten().filter(|entry| {
-        let named = entry.file_name().to_string_lossy().starts_with(PREFIX);
+        let named = entry.file_name().to_string_lossy().starts_with(RUN_DIR_PREFIX);
         // This does not follow symbolic links.
         named && entry.metadata().is_ok_and(|seen| seen.is_dir() && seen.uid() == user)
     });
     let dead = run_dirs.map(|entry| entry.path()).filter_map(|dir| {
         // Only a directory with a node's data: somebody may use the same prefix for something else.
-        let lock = dir.join(DATA).join("lock").is_file().then(|| File::open(&dir).ok())??;
+        let lock = dir.join(DATA_DIR).join("lock").is_file().then(|| File::open(&dir).ok())??;
         lock.try_lock().ok()?;
         Some((dir, lock))
     });
@@ -75,8 +75,8 @@ mod tests {
     fn only_a_directory_of_a_node_that_nobody_holds_is_abandoned() {
         let temporary = tempfile::tempdir().unwrap();
         let of_a_node = |dir: &Path| {
-            std::fs::create_dir(dir.join(DATA)).unwrap();
-            std::fs::write(dir.join(DATA).join("lock"), "").unwrap();
+            std::fs::create_dir(dir.join(DATA_DIR)).unwrap();
+            std::fs::write(dir.join(DATA_DIR).join("lock"), "").unwrap();
         };
         let found = || find_abandoned(temporary.path()).into_iter().map(|(dir, _)| dir).collect::<Vec<_>>();
         let (run, lock) = create_run_dir(temporary.path()).unwrap();

@@ -7,7 +7,7 @@ use domain::RepoName;
 use crate::cli::git::{self, Git};
 
 /// Directories for workflow files. Nodes use only the first that exists.
-const DIRECTORIES: [&str; 4] =
+const WORKFLOW_DIRECTORIES: [&str; 4] =
     [".troupe/workflows", ".forgejo/workflows", ".gitea/workflows", ".github/workflows"];
 /// Usual names of the default branch.
 const COMMON_DEFAULT_BRANCHES: [&str; 2] = ["refs/heads/main", "refs/heads/master"];
@@ -25,7 +25,7 @@ pub enum Error {
     #[error(
         "nodes do not look for workflows at {path}: they read .yml and .yaml files in the first of these \
          directories that exists: {}{}",
-        DIRECTORIES.join(", "),
+        WORKFLOW_DIRECTORIES.join(", "),
         existing.map(|existing| format!(" (here {existing})")).unwrap_or_default()
     )]
     MisplacedWorkflow {
@@ -62,7 +62,7 @@ impl Checkout {
         };
         let full = file.canonicalize().map_err(io(file))?;
         let folder = full.parent().unwrap_or(Path::new("/"));
-        let top = Git::at(folder).run(&["rev-parse", "--show-toplevel"]).await;
+        let top = Git::in_dir(folder).run(&["rev-parse", "--show-toplevel"]).await;
         let top = PathBuf::from(top.map_err(|error| match error {
             git::Error::Failed { message, .. } => Error::NoCheckout { file: file.to_owned(), message },
             error => error.into(),
@@ -70,7 +70,7 @@ impl Checkout {
         let top = top.canonicalize().map_err(io(&top))?;
         let path = full.strip_prefix(&top).unwrap_or(&full).display().to_string();
         let workflow = check_workflow_path(&top, path)?;
-        let git = Git::at(&top);
+        let git = Git::in_dir(&top);
         let head = git.try_run(&["rev-parse", "--quiet", "--verify", "HEAD^{commit}"]).await?;
         let branch = git.try_run(&["symbolic-ref", "--quiet", "HEAD"]).await?;
         let default = default_branch(&git, branch.as_deref()).await?;
@@ -88,7 +88,7 @@ impl Checkout {
 
     #[must_use]
     pub fn git(&self) -> Git {
-        Git::at(&self.top)
+        Git::in_dir(&self.top)
     }
 
     /// Returns the message of the checked-out commit; empty if there is none.
@@ -102,7 +102,7 @@ impl Checkout {
 
 /// Returns the path if nodes look for workflows there.
 fn check_workflow_path(top: &Path, path: String) -> Result<String, Error> {
-    let existing = DIRECTORIES.into_iter().find(|directory| top.join(directory).is_dir());
+    let existing = WORKFLOW_DIRECTORIES.into_iter().find(|directory| top.join(directory).is_dir());
     let inside = path.rsplit_once('/').map(|(directory, _)| directory);
     let known = [".yml", ".yaml"].iter().any(|end| path.ends_with(end));
     if inside.is_some() && inside == existing && known {

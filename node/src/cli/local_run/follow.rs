@@ -38,7 +38,7 @@ pub async fn follow(
     let mut events = pin!(try_unfold(events, |mut events| async {
         Ok::<_, Failure>(Some((events.next().await?, events)))
     }));
-    let Some(first) = events.next().await.transpose()? else { return Err(never_ended()) };
+    let Some(first) = events.next().await.transpose()? else { return Err(stream_ended_early()) };
     let (sender, runs) = watch::channel(first);
     let (mut jobs, mut known, mut stuck) = (FuturesUnordered::new(), 0, BTreeMap::new());
     let (mut cancelled, mut forced) = (false, false);
@@ -70,7 +70,7 @@ pub async fn follow(
         tokio::select! {
             next = events.next() => match next.transpose()? {
                 Some(run) => drop(sender.send(run)),
-                None => return Err(never_ended()),
+                None => return Err(stream_ended_early()),
             },
             Some(ended) = jobs.next() => ended?,
             () = interrupts.wait_for(1), if !cancelled => {
@@ -100,7 +100,7 @@ fn read_steps(state: &ClusterState, job: JobId) -> Vec<StepSpec> {
     }
 }
 
-fn never_ended() -> Failure {
+fn stream_ended_early() -> Failure {
     Failure::RunNotCreated { why: "its events ended before the run did".to_owned() }
 }
 

@@ -15,7 +15,7 @@ use api::dto::StepEvent;
 /// Longer lines are written in parts.
 const MAX_LINE: usize = 64 * 1024;
 /// Widest column for names; longer names shift their lines.
-const MAX_WIDTH: usize = 32;
+const MAX_NAME_WIDTH: usize = 32;
 /// Colours of names, in turn: cyan, green, yellow, blue, magenta.
 const COLOURS: [u8; 5] = [36, 32, 33, 34, 35];
 
@@ -46,7 +46,7 @@ impl OutputStream {
 pub type StepLookup = Box<dyn Fn() -> Vec<StepSpec>>;
 
 /// Maximum number of script lines to show.
-const MAX_SCRIPT: usize = 10;
+const MAX_SCRIPT_LINES: usize = 10;
 
 pub struct JobOutput {
     steps: StepLookup,
@@ -62,7 +62,8 @@ impl JobOutput {
     /// lines align.
     #[must_use]
     pub fn new(stream: OutputStream, name: &str, nth: usize, width: usize, steps: StepLookup) -> Self {
-        let (name, width, terminal) = (table::sanitize(name), width.min(MAX_WIDTH), stream.is_terminal());
+        let (name, width, terminal) =
+            (table::sanitize(name), width.min(MAX_NAME_WIDTH), stream.is_terminal());
         let prefix = match terminal && colour::is_allowed() {
             true => format!("\u{1b}[{}m{name:width$} |\u{1b}[0m ", COLOURS[nth % COLOURS.len()]),
             false => format!("{name:width$} | "),
@@ -114,10 +115,10 @@ impl Sink for JobOutput {
         let Some(outcome) = &event.outcome else {
             self.step_started_at.set(event.at);
             self.print_heading(&format!("{number} {name}"))?;
-            for line in script.iter().take(MAX_SCRIPT) {
+            for line in script.iter().take(MAX_SCRIPT_LINES) {
                 self.line(format!("  $ {}", table::sanitize(line)).as_bytes())?;
             }
-            let more = script.len().saturating_sub(MAX_SCRIPT);
+            let more = script.len().saturating_sub(MAX_SCRIPT_LINES);
             return if more > 0 { self.line(format!("  ... {more} more lines").as_bytes()) } else { Ok(()) };
         };
         let code = event.exit_code.filter(|code| *code != 0).map(|code| format!(" with exit code {code}"));

@@ -19,7 +19,7 @@ use crate::cli::{Client, Failure, output};
 use crate::config::{self, Config};
 use crate::server::Server;
 
-const NAME: &str = "local";
+const NODE_NAME: &str = "local";
 /// Time limit for the node to become its own leader.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Labels that the node always has: the usual ones for Linux in workflows.
@@ -35,7 +35,7 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 const CLEANUP_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Number of checks in a row that must find nothing at the engine. A container that the node
 /// requested just before it stopped may appear late.
-const EMPTY_CHECKS: u32 = 2;
+const REQUIRED_EMPTY_CHECKS: u32 = 2;
 /// Size of a log segment in MiB. Such a short-lived node needs no more.
 const LOG_SEGMENT_MIB: u64 = 4;
 /// The least memory of a job that names no resources, if the machine has that much.
@@ -146,7 +146,7 @@ impl LocalNode {
 impl Leftovers {
     /// Finds the leftovers of a dead run by its directory.
     pub fn from_dir(dir: PathBuf, executor: &config::Executor) -> Result<Self, Failure> {
-        let node = raft_store::identity::load_or_create(&LocalDisk, &dir.join(abandoned::DATA));
+        let node = raft_store::identity::load_or_create(&LocalDisk, &dir.join(abandoned::DATA_DIR));
         let node = node.map_err(crate::server::Error::from)?;
         Ok(Self { node, engine: connect_engine(node, executor)?, dir })
     }
@@ -173,7 +173,7 @@ impl Leftovers {
 
     /// `empty_checks` counts the checks in a row that found nothing.
     async fn clear_engine(&self, empty_checks: &mut u32) -> Result<(), String> {
-        while let (Some(engine), true) = (&self.engine, *empty_checks < EMPTY_CHECKS) {
+        while let (Some(engine), true) = (&self.engine, *empty_checks < REQUIRED_EMPTY_CHECKS) {
             if *empty_checks > 0 {
                 tokio::time::sleep(CLEANUP_RETRY_DELAY).await;
             }
@@ -209,13 +209,13 @@ fn connect_engine(node: NodeId, executor: &config::Executor) -> Result<Option<Do
 
 /// Changes the configuration to that of a cluster of one in this directory.
 fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure> {
-    let name = NAME.parse::<transport::PeerName>().map_err(transport::Error::from)?;
+    let name = NODE_NAME.parse::<transport::PeerName>().map_err(transport::Error::from)?;
     transport::ca::init(dir)?;
     let files = transport::ca::issue(dir, dir, &name, 1)?;
     let key = dir.join("secrets.key");
     std::fs::write(&key, hex::encode(rand::random::<[u8; 32]>()))?;
-    config.node.name = NAME.to_owned();
-    config.node.data_dir = dir.join(abandoned::DATA);
+    config.node.name = NODE_NAME.to_owned();
+    config.node.data_dir = dir.join(abandoned::DATA_DIR);
     config.http.listen = "127.0.0.1:0".to_owned();
     config.http.advertise = String::new();
     (config.http.cert, config.http.key) = (PathBuf::new(), PathBuf::new());

@@ -263,7 +263,7 @@ async fn register(
     Ok(())
 }
 
-/// Accepts the event as a verified webhook would be.
+/// Stores the event as a delivery, as if a verified webhook had brought it.
 async fn deliver(
     node: &NodeHandle,
     repo: &RepoName,

@@ -50,22 +50,22 @@ pub async fn take(
     let format = own.run(&["rev-parse", "--show-object-format"]).await?;
     // A shallow clone lacks older objects, so nobody could fetch its history: leave it out.
     let shallow = own.run(&["rev-parse", "--is-shallow-repository"]).await? == "true";
-    std::fs::create_dir_all(dir).map_err(io(dir))?;
+    std::fs::create_dir_all(dir).map_err(io_error(dir))?;
     let format = format!("--object-format={format}");
-    Git::at(dir).run(&["init", "--quiet", "--bare", "--template=", &format, "."]).await?;
+    Git::in_dir(dir).run(&["init", "--quiet", "--bare", "--template=", &format, "."]).await?;
     let alternates = dir.join("objects/info/alternates");
     write(&alternates, format!("{objects}\n").as_bytes())?;
 
     let temporary = dir.join("index");
     match std::fs::copy(&index, &temporary) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-        copied => drop(copied.map_err(io(Path::new(&index)))?),
+        copied => drop(copied.map_err(io_error(Path::new(&index)))?),
     }
     let git = own
         .clone()
         .with_env("GIT_INDEX_FILE", &temporary)
         .with_env("GIT_OBJECT_DIRECTORY", dir.join("objects"))
-        .with_env("GIT_ALTERNATE_OBJECT_DIRECTORIES", quoted(&objects));
+        .with_env("GIT_ALTERNATE_OBJECT_DIRECTORIES", quote_path(&objects));
     git.run(&["add", "--all", "--", "."]).await?;
     // Add the workflow even if it is ignored: the user asked for it.
     git.run(&["add", "--force", "--", &checkout.workflow]).await?;
@@ -78,11 +78,11 @@ pub async fn take(
         git.run(&["update-index", "--cacheinfo", &entry]).await?;
     }
     let tree = git.run(&["write-tree"]).await?;
-    let commit = commit(&git, checkout, &tree, shallow).await?;
+    let commit = create_commit(&git, checkout, &tree, shallow).await?;
 
     let own_refs = [git_ref, &checkout.git_ref];
     let known = if shallow { String::new() } else { known_refs(&own).await? };
-    let refs = refs(&known, &own_refs, &commit);
+    let refs = merge_refs(&known, &own_refs, &commit);
     let mut packed = String::new();
     for (name, id) in refs {
         // Writing to a string cannot fail.
@@ -93,7 +93,7 @@ pub async fn take(
     Ok(Snapshot { dir: dir.to_owned(), commit })
 }
 
-async fn commit(git: &Git, checkout: &Checkout, tree: &str, shallow: bool) -> Result<String, Error> {
+async fn create_commit(git: &Git, checkout: &Checkout, tree: &str, shallow: bool) -> Result<String, Error> {
     let message = checkout.message().await?;
     let mut args = vec!["commit-tree", tree, "-m", &message];
     if let Some(head) = checkout.head.as_deref().filter(|_| !shallow) {
@@ -115,10 +115,10 @@ async fn known_refs(own: &Git) -> Result<String, Error> {
 /// Returns the refs of the snapshot: `own` at the commit, then those of the checkout, then those that only
 /// the origin has. Leaves out a ref that conflicts with an earlier one, since a repository with both cannot
 /// be fetched.
-fn refs(known: &str, own: &[&str], commit: &str) -> BTreeMap<String, String> {
+fn merge_refs(known: &str, own: &[&str], commit: &str) -> BTreeMap<String, String> {
     let mut refs = BTreeMap::new();
     let mut add = |name: &str, id: &str| {
-        if !refs.keys().any(|other: &String| conflict(other, name)) {
+        if !refs.keys().any(|other: &String| refs_conflict(other, name)) {
             refs.entry(name.to_owned()).or_insert_with(|| id.to_owned());
         }
     };
@@ -140,13 +140,13 @@ fn refs(known: &str, own: &[&str], commit: &str) -> BTreeMap<String, String> {
 }
 
 /// True if both refs cannot exist at once, such as `a` and `a/b`.
-fn conflict(one: &str, other: &str) -> bool {
+fn refs_conflict(one: &str, other: &str) -> bool {
     let within = |long: &str, short: &str| long.strip_prefix(short).is_some_and(|rest| rest.starts_with('/'));
     within(one, other) || within(other, one)
 }
 
 /// Quotes a directory for git's list of them, so that a colon in it does not end it.
-fn quoted(path: &str) -> String {
+fn quote_path(path: &str) -> String {
     let mut quoted = String::from('"');
     for c in path.chars() {
         match c {
@@ -159,13 +159,13 @@ fn quoted(path: &str) -> String {
     quoted
 }
 
-fn io(path: &Path) -> impl FnOnce(std::io::Error) -> Error + use<> {
+fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> Error + use<> {
     let path = path.to_owned();
     move |source| Error::Io { path, source }
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    std::fs::write(path, bytes).map_err(io(path))
+    std::fs::write(path, bytes).map_err(io_error(path))
 }
 
 #[cfg(test)]
@@ -177,7 +177,7 @@ mod tests {
         let known = "1 refs/heads/feature\n2 refs/heads/other/x\n3 refs/remotes/origin/HEAD\n4 refs/remotes/origin/feature/x\n\
                      5 refs/remotes/origin/main\n6 refs/remotes/origin/other\n7 refs/remotes/origin/far\n8 refs/tags/feature";
         let seen = |own: &[&str]| {
-            let refs = refs(known, own, "0");
+            let refs = merge_refs(known, own, "0");
             refs.iter().map(|(name, id)| format!("{id} {name}")).collect::<Vec<_>>()
         };
         let there = ["7 refs/heads/far", "1 refs/heads/feature", "0 refs/heads/main", "2 refs/heads/other/x"];
@@ -195,6 +195,6 @@ mod tests {
 
     #[test]
     fn a_directory_in_a_list_is_one_whatever_is_in_its_name() {
-        assert_eq!(quoted("/a:b/\"c\"\\d e"), r#""/a:b/\"c\"\\d e""#);
+        assert_eq!(quote_path("/a:b/\"c\"\\d e"), r#""/a:b/\"c\"\\d e""#);
     }
 }

@@ -10,14 +10,14 @@ pub struct UnrunnableJobs {
     /// The reason for each such job, by the job's key.
     pub why: BTreeMap<String, String>,
     /// True if other jobs run or will run.
-    pub others: bool,
+    pub has_runnable_jobs: bool,
 }
 
 impl UnrunnableJobs {
     /// True when nothing else is left to run, so that the run would never finish.
     #[must_use]
     pub fn blocks_run(&self) -> bool {
-        !self.why.is_empty() && !self.others
+        !self.why.is_empty() && !self.has_runnable_jobs
     }
 }
 
@@ -30,13 +30,13 @@ pub fn find(state: &ClusterState, run: RunId) -> UnrunnableJobs {
     for index in 0..jobs {
         let id = JobId { run, index };
         let Some(job) = state.jobs.get(&id) else { continue };
-        match (job.state, why_never(job, node).or_else(|| unmet_requirement(waits.why(id, job)?))) {
+        match (job.state, missing_capacity(job, node).or_else(|| unmet_requirement(waits.why(id, job)?))) {
             (JobState::Queued, Some(why)) => drop(stuck.why.insert(job.key.to_string(), why)),
             (JobState::Queued | JobState::Placed | JobState::Running | JobState::Deciding, _) => {
-                stuck.others = true;
+                stuck.has_runnable_jobs = true;
             }
-            // Otherwise another job holds it, and that one is counted itself.
-            (JobState::Held, _) => stuck.others |= state.hold(id) == Some(Hold::Backoff),
+            // Any other hold is caused by another job, which is counted separately.
+            (JobState::Held, _) => stuck.has_runnable_jobs |= state.hold(id) == Some(Hold::Backoff),
             _ => {}
         }
     }
@@ -44,7 +44,7 @@ pub fn find(state: &ClusterState, run: RunId) -> UnrunnableJobs {
 }
 
 /// Returns why the node can never run the job, or `None` if it can.
-fn why_never(job: &Job, node: &Node) -> Option<String> {
+fn missing_capacity(job: &Job, node: &Node) -> Option<String> {
     if !matches!(job.form, JobForm::Job) {
         return None;
     }

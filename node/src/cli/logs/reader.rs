@@ -66,7 +66,7 @@ impl LogReader {
         let mut offset = from;
         let mut backoff = Retries::new(ReconnectPolicy::default(), to_stderr());
         loop {
-            let request = ApiRequest::new(&self.read_log(attempt, offset)).header("prefer", "events");
+            let request = ApiRequest::new(&self.log_operation(attempt, offset)).header("prefer", "events");
             let before = offset;
             match self.client.send(&request).await {
                 Ok(response) => match self.write(attempt, response, &mut offset).await {
@@ -86,11 +86,11 @@ impl LogReader {
         }
     }
 
-    fn read_log(&self, attempt: AttemptId, from: u64) -> ReadLog {
+    fn log_operation(&self, attempt: AttemptId, from: u64) -> ReadLog {
         self.selection.to_operation(attempt, from, self.started.get() != Some(attempt.job))
     }
 
-    /// Writes one answer. A node of the first release sends text instead of events.
+    /// Writes one answer. A node of release 0.1 sends text instead of events.
     async fn write(&self, attempt: AttemptId, response: Response, offset: &mut u64) -> Result<(), Failure> {
         let kind = response.headers().get(CONTENT_TYPE);
         let is_text = !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
@@ -141,7 +141,7 @@ impl LogReader {
                         Some("lost") => continue,
                         outcome => {
                             if outcome.is_none() {
-                                backoff.allow_another();
+                                backoff.allow_another_retry();
                             }
                             backoff.wait(failure).await?;
                             continue;
@@ -198,10 +198,10 @@ impl LogReader {
 
     /// Writes the output from one stream.
     async fn read_stream(&self, attempt: AttemptId, offset: &mut u64) -> Result<StreamEnd, Failure> {
-        let operation = ReadLog { follow: Some(true), ..self.read_log(attempt, *offset) };
+        let operation = ReadLog { follow: Some(true), ..self.log_operation(attempt, *offset) };
         let mut follow = EventStream::new(&self.client, &operation, ReconnectPolicy::default(), to_stderr())
             .fail_if_output_unreachable();
-        // The id would take precedence over the last lines.
+        // `Last-Event-ID` would override `tail`.
         if *offset > 0 && self.selection.tail.is_none() {
             follow = follow.after(*offset);
         }

@@ -23,7 +23,7 @@ pub struct LogSelection {
 }
 
 impl LogSelection {
-    /// Whether output may be left out after the start.
+    /// Whether the selected output may skip parts of the log.
     pub fn has_gaps(&self) -> bool {
         self.step.is_some() || self.since.is_some()
     }
@@ -46,7 +46,7 @@ impl LogSelection {
 /// Parses an age or a time into milliseconds since 1970.
 fn parse_since<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<u64, String> {
     let text = text.trim();
-    // Nobody means an age of over 30 years: these come from `date +%s`, or from the API.
+    // Numbers this large are timestamps from `date +%s` or the API, not ages of over 30 years.
     match text.parse::<u64>() {
         Ok(millis @ 1_000_000_000_000..) => return Ok(millis),
         Ok(seconds @ 1_000_000_000..) => return Ok(seconds * 1000),

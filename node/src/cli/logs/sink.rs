@@ -40,7 +40,7 @@ pub fn for_stdout(json: bool, raw: bool, label: Rc<RefCell<String>>) -> Box<dyn 
         return Box::<JsonSink>::default();
     }
     let terminal = std::io::stdout().is_terminal();
-    // In `troupe logs | less`, the steps would be on the screen without their output.
+    // With `troupe logs | less`, step headings would reach the terminal while the output goes to the pager.
     let shows_steps = terminal || !std::io::stderr().is_terminal();
     Box::new(TextSink {
         screen: (terminal && !raw).then(RefCell::default),

@@ -12,11 +12,11 @@ use api::page;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A commit that was built on another branch may never be built on this one.
-const WAIT_FOR_BRANCH: Duration = Duration::from_secs(10);
+const MAX_WAIT_FOR_BRANCH: Duration = Duration::from_secs(10);
 
 /// Returns at least one run, oldest first. Waits up to `wait` for the forge to report a push.
 pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, Failure> {
-    let git = Git::at(Path::new("."));
+    let git = Git::in_dir(Path::new("."));
     let head = git.run(&["rev-parse", "--verify", "HEAD"]).await?;
     let commit = run_view::short_commit(&head);
     let filter = ListRuns { commit: Some(head), ..ListRuns::default() };
@@ -26,7 +26,7 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
         return Err(Failure::NotPushed { commit });
     }
     let branch = git.try_run(&["symbolic-ref", "--quiet", "HEAD"]).await?;
-    let wait = if found.is_empty() { wait } else { wait.min(WAIT_FOR_BRANCH) };
+    let wait = if found.is_empty() { wait } else { wait.min(MAX_WAIT_FOR_BRANCH) };
     if is_push_missing(&found, branch.as_deref()) {
         output::notice(&format!("waiting for a run of commit {commit}"));
     }

@@ -130,7 +130,7 @@ fn format_pause(run: &RunView) -> String {
 }
 
 /// Longest step name to show, in characters.
-const MAX_STEP: usize = 48;
+const MAX_STEP_NAME: usize = 48;
 
 /// Returns a row for the attempt, and one for each of its steps.
 fn attempt_rows(attempt: &AttemptView, names: &NodeNames) -> Vec<Vec<String>> {
@@ -153,7 +153,7 @@ fn attempt_rows(attempt: &AttemptView, names: &NodeNames) -> Vec<Vec<String>> {
             format!("{} {}", index + 1, table::sanitize(&step.name))
                 .trim_end()
                 .chars()
-                .take(MAX_STEP)
+                .take(MAX_STEP_NAME)
                 .collect(),
             or_dash(step.outcome.as_ref()),
             or_dash(step.exit_code),

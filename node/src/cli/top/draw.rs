@@ -15,7 +15,7 @@ use crate::cli::{colour, jobs, run_view, table, times};
 use api::dto::{JobView, NodeView, RunView};
 
 /// With fewer lines for the panes, only the one with the focus is drawn.
-const MIN_LINES_FOR_ALL: u16 = 14;
+const MIN_LINES_FOR_ALL_PANES: u16 = 14;
 /// Widest column but the last, which gets the rest.
 const MAX_COLUMN: usize = 26;
 const COLUMN_GAP: u16 = 2;
@@ -50,7 +50,9 @@ pub fn draw(frame: &mut Frame<'_>, view: &mut View, now: u64, has_colours: bool)
 fn draw_overview(frame: &mut Frame<'_>, area: Rect, view: &mut View, now: u64) {
     let lists = [node_list(&view.snapshot), queue_list(&view.snapshot, now), run_list(&view.snapshot, now)];
     let heights = lists.each_ref().map(|list| match list.pane {
-        pane if area.height < MIN_LINES_FOR_ALL => Length(if pane == view.focus() { area.height } else { 0 }),
+        pane if area.height < MIN_LINES_FOR_ALL_PANES => {
+            Length(if pane == view.focus() { area.height } else { 0 })
+        }
         Pane::Runs => Fill(1),
         _ => Length((list.rows.len() + 2).min(usize::from(area.height / 3)) as u16),
     });
@@ -126,9 +128,9 @@ fn node_list(snapshot: &Snapshot) -> PaneContent {
     let row = |node: &NodeView| {
         vec![
             text(&node.name),
-            state(nodes::state(node)),
+            state_cell(nodes::state(node)),
             text(&format!("{}/{}", node.busy, node.slots)),
-            text(&bar(node.busy, node.slots.into())).cyan(),
+            text(&slot_bar(node.busy, node.slots.into())).cyan(),
             text(if snapshot.leader.as_ref() == Some(&node.id) { "leader" } else { "" }),
             text(&node.labels.join(",")),
         ]
@@ -149,13 +151,13 @@ fn queue_list(snapshot: &Snapshot, now: u64) -> PaneContent {
         vec![
             text(&run),
             text(&job.key),
-            elapsed(job.queued_at, now),
+            elapsed_cell(job.queued_at, now),
             text(job.reason.as_ref().unwrap_or(&job.state)),
         ]
     };
     PaneContent {
         pane: Pane::Queue,
-        title: format!("Queue: {}", count(snapshot.queue.len(), snapshot.has_more_queued)),
+        title: format!("Queue: {}", format_count(snapshot.queue.len(), snapshot.has_more_queued)),
         columns: &["RUN", "JOB", "WAITS", "REASON"],
         rows: snapshot.queue.iter().map(row).collect(),
     }
@@ -165,18 +167,18 @@ fn run_list(snapshot: &Snapshot, now: u64) -> PaneContent {
     let row = |run: &RunView| {
         vec![
             text(&run_view::label(run)),
-            state(run_view::status(run)),
+            state_cell(run_view::status(run)),
             text(&run.name),
             text(run_view::branch(run)),
-            elapsed(run.created_at, run.finished_at.unwrap_or(now)),
-            elapsed(run.created_at, now),
+            elapsed_cell(run.created_at, run.finished_at.unwrap_or(now)),
+            elapsed_cell(run.created_at, now),
             text(&run.title),
         ]
     };
     let open = snapshot.runs.iter().filter(|run| run.outcome.is_none()).count();
     PaneContent {
         pane: Pane::Runs,
-        title: format!("Runs: {} open", count(open, snapshot.has_more_open)),
+        title: format!("Runs: {} open", format_count(open, snapshot.has_more_open)),
         columns: &["RUN", "STATE", "WORKFLOW", "BRANCH", "TOOK", "AGE", "TITLE"],
         rows: snapshot.runs.iter().map(row).collect(),
     }
@@ -184,12 +186,12 @@ fn run_list(snapshot: &Snapshot, now: u64) -> PaneContent {
 
 fn job_list(run: &RunView, names: &NodeNames, now: u64) -> PaneContent {
     let row = |job: &JobView| {
-        let node = jobs::node(job);
+        let node = jobs::current_node(job);
         vec![
             text(&job.key),
-            state(&jobs::state(job)),
+            state_cell(&jobs::format_state(job)),
             text(names.display(node)),
-            elapsed(node.and(job.started_at), job.finished_at.unwrap_or(now)),
+            elapsed_cell(node.and(job.started_at), job.finished_at.unwrap_or(now)),
             text(&jobs::reason(job).unwrap_or_default()),
         ]
     };
@@ -205,19 +207,19 @@ fn text(text: &str) -> Span<'static> {
     Span::raw(table::sanitize(text))
 }
 
-fn state(word: &str) -> Span<'static> {
+fn state_cell(word: &str) -> Span<'static> {
     text(word).fg(colour::for_state(word).map_or(Color::Reset, |colour| Color::Indexed(colour as u8)))
 }
 
-fn elapsed(from: Option<u64>, to: u64) -> Span<'static> {
+fn elapsed_cell(from: Option<u64>, to: u64) -> Span<'static> {
     text(&times::elapsed(from, Some(to)))
 }
 
-fn count(shown: usize, has_more: bool) -> String {
+fn format_count(shown: usize, has_more: bool) -> String {
     format!("{shown}{}", if has_more { "+" } else { "" })
 }
 
-fn bar(busy: usize, slots: usize) -> String {
+fn slot_bar(busy: usize, slots: usize) -> String {
     let width = slots.min(MAX_BAR);
     let filled = (busy.min(slots) * width).div_ceil(slots.max(1));
     "■".repeat(filled) + &"·".repeat(width - filled)

@@ -13,9 +13,9 @@ use api::operations::run_list::ListRuns;
 use api::operations::runs::GetRun;
 
 /// Maximum number of entries to fetch from each list.
-const LIMIT: usize = 100;
+const MAX_ENTRIES: usize = 100;
 /// A node that takes longer to answer all requests counts as gone.
-const TIMEOUT: Duration = Duration::from_secs(8);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(8);
 /// The part of that time in which the node must reach the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -42,7 +42,7 @@ impl Snapshot {
         let mut untried = client.addr_count();
         loop {
             let node = client.pinned_to_current();
-            let fetched = tokio::time::timeout(TIMEOUT, Self::fetch_from(&node, run)).await;
+            let fetched = tokio::time::timeout(FETCH_TIMEOUT, Self::fetch_from(&node, run)).await;
             let timed_out = |_| Err(Failure::Unreachable { tried: format!("{} (timed out)", node.addr()) });
             let fetched = fetched.unwrap_or_else(timed_out);
             // A node without a leader may be cut off, so ask another one next time.
@@ -65,7 +65,7 @@ impl Snapshot {
         let (held, has_more_held) = fetch_newest_jobs(client, "held").await?;
         queue.extend(held);
 
-        let newest = ListRuns { limit: Some(LIMIT), ..ListRuns::default() };
+        let newest = ListRuns { limit: Some(MAX_ENTRIES), ..ListRuns::default() };
         let open = client.get(&ListRuns { outcome: Some("open".to_owned()), ..newest.clone() }).await?;
         let mut runs = client.get(&newest).await?.items;
         let oldest = runs.last().map(|run| run.id.clone()).unwrap_or_default();
@@ -95,21 +95,21 @@ impl Snapshot {
 
 /// Returns the queued jobs that are due first, and whether there are more.
 async fn fetch_queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> {
-    match client.get(&GetQueue { limit: Some(LIMIT) }).await {
+    match client.get(&GetQueue { limit: Some(MAX_ENTRIES) }).await {
         // The node runs release 0.1.
         Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => {
             fetch_newest_jobs(client, "queued").await
         }
-        queue => {
-            queue.map(|queue| (queue.next.into_iter().map(|turn| turn.job).collect(), queue.queued > LIMIT))
-        }
+        queue => queue
+            .map(|queue| (queue.next.into_iter().map(|turn| turn.job).collect(), queue.queued > MAX_ENTRIES)),
     }
 }
 
 /// Returns the newest jobs in a state, the oldest of them first, and whether there are more.
 async fn fetch_newest_jobs(client: &Client, state: &str) -> Result<(Vec<JobView>, bool), Failure> {
-    let page =
-        client.get(&ListJobs { limit: Some(LIMIT), cursor: None, state: Some(state.to_owned()) }).await?;
+    let page = client
+        .get(&ListJobs { limit: Some(MAX_ENTRIES), cursor: None, state: Some(state.to_owned()) })
+        .await?;
     Ok((page.items.into_iter().rev().collect(), page.next.is_some()))
 }
 
