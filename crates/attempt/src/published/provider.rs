@@ -140,7 +140,7 @@ impl ActionProvider {
                     &repository,
                     &source.commit,
                     &staging,
-                    (actions, &directory),
+                    actions, &directory,
                 );
                 added.await.map_err(|error| fetch_error(source, error))?;
             }
