@@ -202,7 +202,7 @@ impl Handle {
         async move {
             // Use the cluster's time, so that every node that applies this sees the deadline as already past.
             let until = requeue.then(|| replica.state().now);
-            let drain = Command::SetDrain { node, drain: true, until, life };
+            let drain = Command::from(domain::SetDrain { node, drain: true, until, life });
             for left in (0..MAX_LEAVE_TRIES).rev() {
                 match replica.propose(drain.clone()).await {
                     Ok(Reply::Refused(refusal)) => return Err(refusal.into()),

@@ -17,7 +17,8 @@ use crate::support::rig::{Kind, Rig, run, spec};
 async fn attempt_with_withdrawn_placement_does_not_start() {
     let rig = Rig::new(Kind::Processes, 41, &spec(vec![run("echo > ran")]));
     let reason = "its node was slow".to_owned();
-    let reply = rig.copy.apply(Command::Unplace { attempt: rig.attempt, fence: rig.fence, reason });
+    let reply =
+        rig.copy.apply(Command::from(domain::Unplace { attempt: rig.attempt, fence: rig.fence, reason }));
     assert_eq!(reply, Reply::Done);
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
@@ -32,7 +33,8 @@ async fn placement_cannot_be_withdrawn_once_its_container_may_run() {
     rig.appears("workspace/ready").await;
     assert_eq!(rig.copy.state().jobs.get(&rig.attempt.job).map(|job| job.state), Some(JobState::Running));
     let reason = "its node was slow".to_owned();
-    let reply = rig.copy.apply(Command::Unplace { attempt: rig.attempt, fence: rig.fence, reason });
+    let reply =
+        rig.copy.apply(Command::from(domain::Unplace { attempt: rig.attempt, fence: rig.fence, reason }));
     assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
     running.kill.cancel();
     running.end().await;

@@ -38,7 +38,7 @@ fn facts(boot: u64) -> NodeFacts {
 
 fn place(copy: &OneCopy, attempt: AttemptId) -> Fence {
     let placement = Placement { job: attempt.job, number: attempt.number, node: ME };
-    let reply = copy.apply(Command::Place { placements: vec![placement] });
+    let reply = copy.apply(Command::from(domain::Place { placements: vec![placement] }));
     assert_eq!(reply, Reply::Placed { placed: 1, refused: Vec::new() });
     actors::replica::Replica::state(copy).attempts.get(&attempt).unwrap().fence
 }

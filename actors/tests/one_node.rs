@@ -149,7 +149,7 @@ async fn cancelled_run_ends() {
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
-    copy.apply(Command::CancelRun { run: job.run, force: false });
+    copy.apply(Command::from(domain::CancelRun { run: job.run, force: false }));
     until_state(&copy, job, JobState::Finished(Outcome::Cancelled)).await;
     node.shutdown().await;
 }
@@ -194,8 +194,8 @@ async fn restarted_node_adopts_running_attempts_and_removes_ended_ones() {
     until_state(&copy, over, JobState::Running).await;
     node.shutdown().await;
     // While the node was away, one job was cancelled and the node was declared lost.
-    copy.apply(Command::CancelRun { run: over.run, force: false });
-    copy.apply(Command::LoseNode { node: ME, boot: BootId(1) });
+    copy.apply(Command::from(domain::CancelRun { run: over.run, force: false }));
+    copy.apply(Command::from(domain::LoseNode { node: ME, boot: BootId(1) }));
     let other = submit(&copy, 3, &[]);
     let node = start(&copy, &bench, dir.path(), 2).await;
     copy.until("its second attempt runs", |s| {
@@ -310,7 +310,7 @@ async fn unowned_files_are_removed_only_when_the_state_is_recent() {
     }
     looked_again(&copy).await;
     assert!(named.iter().chain([&young, &other]).all(|path| path.exists()), "{named:?} {young:?} {other:?}");
-    copy.apply(Command::ForgetRuns { runs: vec![job.run] });
+    copy.apply(Command::from(domain::ForgetRuns { runs: vec![job.run] }));
     for path in &named {
         until_gone(path).await;
     }
@@ -364,22 +364,12 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
     let (repo, id) = (RepoId(1), DeliveryId(1));
     let name = "a/b".parse().unwrap();
     let clone_url = "https://127.0.0.1:1/a/b.git".to_owned();
-    copy.apply(Command::PutRepo {
-        id: repo,
+    copy.apply(Command::from(domain::PutRepo::new(
+        repo,
         name,
         clone_url,
-        webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-        labels: Labels::default(),
-        access: Access::default(),
-        approve_forks: false,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
-        over: None,
-        checks: Default::default(),
-        trust: Default::default(),
-        renamed: false.into(),
-    });
+        Sealed(Arc::from(&b"a sealed secret"[..])),
+    )));
     let event = Event {
         kind: EventKind::Push,
         git_ref: "refs/heads/main".to_owned(),
@@ -390,7 +380,14 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
         ..Event::of(EventKind::Push)
     };
     let only_path = String::new();
-    copy.apply(Command::AcceptDelivery { id, repo, key: "k".to_owned(), digest: [0; 32], event, only_path });
+    copy.apply(Command::from(domain::AcceptDelivery {
+        id,
+        repo,
+        key: "k".to_owned(),
+        digest: [0; 32],
+        event,
+        only_path,
+    }));
     let waits =
         |state: &DeliveryState| matches!(state, DeliveryState::Pending { reason, .. } if !reason.is_empty());
     copy.until("deferred with a reason", |s| s.deliveries.get(&id).is_some_and(|d| waits(&d.state))).await;
@@ -429,15 +426,15 @@ async fn attempt_ended_by_the_drain_deadline_is_queued_again_and_not_counted_as_
     until_state(&copy, cancelled, JobState::Running).await;
     let until = Some(copy.until("", |_| true).await.now);
     // Cancel one job and drain the node at once. The cancelled job must end as cancelled.
-    copy.apply(Command::CancelRun { run: cancelled.run, force: false });
-    copy.apply(Command::SetDrain { node: ME, drain: true, until, life: None });
+    copy.apply(Command::from(domain::CancelRun { run: cancelled.run, force: false }));
+    copy.apply(Command::from(domain::SetDrain { node: ME, drain: true, until, life: None }));
     until_state(&copy, job, JobState::Queued).await;
     until_state(&copy, cancelled, JobState::Finished(Outcome::Cancelled)).await;
     let state = copy.until("", |_| true).await;
     let (record, attempt) = (state.jobs.get(&job).unwrap(), state.attempts.get(&first(job)).unwrap());
     assert_eq!((record.losses, &*attempt.reason), (0, "its node drains"));
     assert_eq!(attempt.outcome, Some(Outcome::Lost));
-    copy.apply(Command::SetDrain { node: ME, drain: false, until: None, life: None });
+    copy.apply(Command::from(domain::SetDrain { node: ME, drain: false, until: None, life: None }));
     until_state(&copy, job, JobState::Running).await;
     node.shutdown().await;
 }

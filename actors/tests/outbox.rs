@@ -107,22 +107,17 @@ impl World {
         let name = format!("team/app{number}");
         let token = Sealed(self.vault.seal(&name, Purpose::Statuses, TOKEN).unwrap().into());
         let status = StatusApi { forge: kind.to_owned(), api_url: forge.api_url(kind), token };
-        let put = Command::PutRepo {
-            id: RepoId(number),
-            name: name.parse().unwrap(),
-            clone_url: format!("https://git.example/{name}.git"),
-            webhook_secret: Sealed(Arc::from([0u8; 8])),
-            labels: Labels::default(),
+        let put = Command::from(domain::PutRepo {
             access: Access { clone: CloneAs::Nobody, status: Some(status) },
             approve_forks: true,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
             checks: checks.into(),
-            trust: Default::default(),
-            renamed: false.into(),
-        };
+            ..domain::PutRepo::new(
+                RepoId(number),
+                name.parse().unwrap(),
+                format!("https://git.example/{name}.git"),
+                Sealed(Arc::from([0u8; 8])),
+            )
+        });
         assert!(matches!(self.copy.apply(put), Reply::Repo { .. }));
     }
 
@@ -144,15 +139,15 @@ impl World {
             ..facts(OTHER, "n2")
         }));
         let event = Event { commit: "c".repeat(40), ..event };
-        self.copy.apply(Command::AcceptDelivery {
+        self.copy.apply(Command::from(domain::AcceptDelivery {
             id: delivery,
             repo: RepoId(repo),
             key: String::new(),
             digest: [delivery.0 as u8; 32],
             event,
             only_path: String::new(),
-        });
-        self.copy.apply(Command::AssignExpansion { delivery, node: OTHER });
+        }));
+        self.copy.apply(Command::from(domain::AssignExpansion { delivery, node: OTHER }));
         let DeliveryState::Expanding { fence, .. } =
             self.copy.state().deliveries.get(&delivery).unwrap().state
         else {
@@ -160,7 +155,7 @@ impl World {
         };
         let commit = "c".repeat(40);
         let (git_ref, payload) = (String::new(), String::new());
-        let expand = Command::ExpandDelivery {
+        let expand = Command::from(domain::ExpandDelivery {
             delivery,
             fence,
             commit,
@@ -172,7 +167,7 @@ impl World {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        };
+        });
         assert_eq!(self.copy.apply(expand), Reply::Done);
     }
 
@@ -237,7 +232,7 @@ async fn each_forge_gets_its_own_status_values_in_order() {
         let now = seen(told(&forge, move |told, _| begun(told, first)).await);
         assert_eq!(now[0].description, "waiting for approval");
         world.empty().await;
-        world.copy.apply(Command::ApproveRun { run: job.run, sender: "ann".to_owned() });
+        world.copy.apply(Command::from(domain::ApproveRun { run: job.run, sender: "ann".to_owned() }));
         world.empty().await;
         if kind == "gitlab" {
             let runs = ended.clone();
@@ -349,22 +344,16 @@ async fn undecryptable_token_is_retried_and_never_sent() {
     // The token of another repository.
     let token = Sealed(world.vault.seal("other", Purpose::Statuses, TOKEN).unwrap().into());
     repo.access.status.as_mut().unwrap().token = token;
-    world.copy.apply(Command::PutRepo {
-        id: RepoId(1),
-        name: repo.name.clone(),
-        clone_url: repo.clone_url.clone(),
-        webhook_secret: repo.webhook_secret.clone(),
+    world.copy.apply(Command::from(domain::PutRepo {
         labels: repo.labels.clone(),
         access: repo.access.clone(),
-        approve_forks: false,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
-        over: None,
-        checks: Default::default(),
-        trust: Default::default(),
-        renamed: false.into(),
-    });
+        ..domain::PutRepo::new(
+            RepoId(1),
+            repo.name.clone(),
+            repo.clone_url.clone(),
+            repo.webhook_secret.clone(),
+        )
+    }));
     let sealed = world.push(1, 1, true);
     // The status of another repository is sent in the meantime.
     world.repo(2, "github", &forge);

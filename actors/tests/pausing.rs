@@ -83,7 +83,10 @@ async fn is_ended(kind: Kind, number: u64) {
         match wanted {
             Outcome::Lost => running.kill.cancel(),
             _ => {
-                rig.copy.apply(domain::Command::CancelRun { run: rig.attempt.job.run, force: false });
+                rig.copy.apply(domain::Command::from(domain::CancelRun {
+                    run: rig.attempt.job.run,
+                    force: false,
+                }));
                 running.cancel.cancel();
             }
         }

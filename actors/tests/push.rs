@@ -169,22 +169,16 @@ fn register_with(node: &Node, clone_url: String, checks: domain::Checks) {
 }
 
 fn register_trusting(node: &Node, clone_url: String, checks: domain::Checks, trust: domain::TrustSettings) {
-    node.copy.apply(Command::PutRepo {
-        id: REPO,
-        name: "team/demo".parse().unwrap(),
-        clone_url,
-        webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-        labels: Labels::default(),
-        access: Access::default(),
-        approve_forks: false,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
-        over: None,
+    node.copy.apply(Command::from(domain::PutRepo {
         checks: checks.into(),
         trust: trust.into(),
-        renamed: false.into(),
-    });
+        ..domain::PutRepo::new(
+            REPO,
+            "team/demo".parse().unwrap(),
+            clone_url,
+            Sealed(Arc::from(&b"a sealed secret"[..])),
+        )
+    }));
 }
 
 /// Registers a repository with this workflow and returns its latest commit.
@@ -199,14 +193,14 @@ fn repository(node: &Node, workflow: &str) -> (GitServer, String) {
 /// Expands a delivery of this event and returns its runs, or the reason why there are none.
 async fn expanded(node: &Node, id: u128, event: Event, workflow: &str) -> (Vec<RunId>, String) {
     let delivery = DeliveryId(id);
-    node.copy.apply(Command::AcceptDelivery {
+    node.copy.apply(Command::from(domain::AcceptDelivery {
         id: delivery,
         repo: REPO,
         key: format!("k{id}"),
         digest: [id as u8; 32],
         event,
         only_path: workflow.to_owned(),
-    });
+    }));
     let is_expanded = |state: &ClusterState| {
         let delivery = state.deliveries.get(&delivery);
         matches!(delivery.map(|d| &d.state), Some(DeliveryState::Expanded { .. }))
@@ -228,14 +222,14 @@ fn accept(node: &Node, delivery: DeliveryId, commit: String) {
         title: "change".to_owned(),
         ..Event::of(EventKind::Push)
     };
-    node.copy.apply(Command::AcceptDelivery {
+    node.copy.apply(Command::from(domain::AcceptDelivery {
         id: delivery,
         repo: REPO,
         key: format!("k{delivery}"),
         digest: [delivery.0 as u8; 32],
         event,
         only_path: String::new(),
-    });
+    }));
 }
 
 /// Pushes a commit with this workflow, and waits until its run is over.

@@ -84,23 +84,16 @@ impl History {
         let patterns =
             ["release/*", "next", "refs/tags/v*"].into_iter().filter(|_| self.random.random_bool(0.4));
         let protected_refs = patterns.map(str::to_owned).collect();
-        let reply = self.apply(Command::PutRepo {
-            id: RepoId(u128::from(self.index)),
-            name: "app".parse().unwrap(),
-            clone_url: format!("https://forge.example/team/app{}", self.source),
-            webhook_secret: Sealed(Arc::from(&b"sealed"[..])),
-            labels: Labels::default(),
-            access: Access::default(),
-            approve_forks: false,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            checks: Default::default(),
+        let reply = self.apply(Command::from(domain::PutRepo {
             trust: TrustSettings { protected_refs, separates_volumes: true, ..TrustSettings::default() }
                 .into(),
-            renamed: false.into(),
-            over: None,
-        });
+            ..domain::PutRepo::new(
+                RepoId(u128::from(self.index)),
+                "app".parse().unwrap(),
+                format!("https://forge.example/team/app{}", self.source),
+                Sealed(Arc::from(&b"sealed"[..])),
+            )
+        }));
         let Reply::Repo { id, .. } = reply else { panic!("{reply:?}") };
         self.repo = id;
     }
@@ -155,7 +148,7 @@ impl History {
             let (key, size, mut digest) = (self.pick(&KEYS), self.index, [0; 32]);
             digest[..8].copy_from_slice(&size.to_be_bytes());
             let entry = access.entry(key.to_owned(), VERSION, Blob { digest, size }, NODE);
-            self.apply(Command::PutCache { repo: self.repo, entry, most_bytes: u64::MAX });
+            self.apply(Command::from(domain::PutCache { repo: self.repo, entry, most_bytes: u64::MAX }));
             self.caches.insert(size, me);
             let found = access.find(&self.state, VERSION, &[key.to_owned()]);
             let is_blocked = access.mode().restores() && found.is_none();

@@ -24,7 +24,8 @@ async fn keep(node: &Alone, repo: &str, scope: &str, key: &str) {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    let kept = node.store().propose(Command::PutCache { repo, entry, most_bytes: 1 << 20 }).await.unwrap();
+    let kept =
+        node.store().propose(domain::PutCache { repo, entry, most_bytes: 1 << 20 }.into()).await.unwrap();
     assert_eq!(kept.reply, Reply::Done);
 }
 

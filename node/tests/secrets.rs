@@ -171,7 +171,7 @@ async fn webhook_answers_do_not_reveal_which_repositories_exist() {
     node.stop().await;
 }
 
-/// Follows docs/operations.md, "Rotate the key of secrets".
+/// Follows docs/operations/certificates.md, "Rotate the key of secrets".
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_is_rotated_while_the_node_serves() {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -219,11 +219,11 @@ impl Bootstrap {
         let secret = disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &file)).await?;
         let token_hash: [u8; 32] = Sha256::digest(&secret).into();
         let at = self.clock.now();
-        let command = Command::InitCluster {
+        let command = Command::from(domain::InitCluster {
             cluster: ClusterId::from_parts(at, random()),
             token: TokenId::from_parts(at, random()),
             token_hash,
-        };
+        });
         let committed = store.propose(command).await.map_err(io::Error::other)?;
         match committed.reply {
             Reply::Refused(_) if store.state().find_token(&token_hash).is_none() => self.disk.remove(&path),

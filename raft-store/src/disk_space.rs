@@ -95,10 +95,16 @@ mod tests {
     #[test]
     fn low_space_refuses_new_work_and_a_full_disk_everything() {
         const LEAST: u64 = 4096;
-        let submit =
-            Command::Rerun { id: RunId(2), of: RunId(1), sender: "me".to_owned(), key: String::new() };
-        let others =
-            [Command::RevokeToken { id: TokenId(1) }, Command::CancelRun { run: RunId(1), force: false }];
+        let submit = Command::from(domain::Rerun {
+            id: RunId(2),
+            of: RunId(1),
+            sender: "me".to_owned(),
+            key: String::new(),
+        });
+        let others = [
+            Command::from(domain::RevokeToken { id: TokenId(1) }),
+            Command::from(domain::CancelRun { run: RunId(1), force: false }),
+        ];
         for (free, work, rest) in [
             (4096, true, true),
             (4095, false, true),

@@ -34,7 +34,7 @@ const BATCH: u64 = 1000;
 pub enum RecoverError {
     /// The directory does not hold the data of a member.
     #[error(
-        "no cluster data in {}: {why}; recover the node with the most complete data (see docs/operations.md)",
+        "no cluster data in {}: {why}; recover the node with the most complete data (see docs/operations/recovery.md)",
         path.display()
     )]
     Nothing { path: PathBuf, why: &'static str },

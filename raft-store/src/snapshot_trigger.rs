@@ -53,13 +53,13 @@ mod tests {
         for number in 0..jobs {
             let id = RunId(u128::from(number) + 1);
             let run = NewRun::of(id, "", vec![NewJob::named("job")], vec![SpecBytes([][..].into())]);
-            let command = Command::SubmitRun {
+            let command = Command::from(domain::SubmitRun {
                 key: String::new(),
                 digest: [0; 32],
                 sender: String::new(),
                 run,
                 max_open_jobs: u32::MAX,
-            };
+            });
             state.apply(u64::from(number) + 1, &Entry::new(Timestamp(1), command));
             assert!(state.jobs.contains(&JobId { run: id, index: 0 }));
         }

@@ -194,7 +194,7 @@ impl StateMachine {
     }
 }
 
-/// Checks the invariants of docs/invariants.md. Runs in every debug build, for example in `tests/chaos`.
+/// Checks the invariants of docs/internals/invariants.md. Runs in every debug build, for example in `tests/chaos`.
 fn check_invariants(
     before: &ClusterState,
     after: &ClusterState,

@@ -51,14 +51,18 @@ async fn openrafts_suite_passes() -> Result {
 
 fn entry(index: u64) -> EntryOf<TypeConfig> {
     let command = match index {
-        1 => Command::InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [7; 32] },
-        _ => Command::CreateToken {
+        1 => Command::from(domain::InitCluster {
+            cluster: ClusterId(1),
+            token: TokenId(1),
+            token_hash: [7; 32],
+        }),
+        _ => Command::from(domain::CreateToken {
             id: TokenId(u128::from(index)),
             name: format!("token {index}"),
             hash: [index as u8; 32],
             right: domain::Right::Read,
             expires_at: None,
-        },
+        }),
     };
     let proposal = Proposal::new(Entry::new(Timestamp(index), command));
     EntryOf::<TypeConfig>::new(LogId::new_term_index(1, index), EntryPayload::Normal(proposal))

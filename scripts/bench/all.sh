@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Measures all figures of the queue's speed in docs/measurements.md. Takes under ten minutes. Run nothing else
+# Measures all figures of the queue's speed in docs/internals/measurements.md. Takes under ten minutes. Run nothing else
 # meanwhile.
 #
 #   scripts/bench/all.sh [DIR]      (default target/bench-figures)
 #
-# Writes the figures to DIR as JSON, and the tables of docs/measurements.md to DIR/tables.md.
+# Writes the figures to DIR as JSON, and the tables of docs/internals/measurements.md to DIR/tables.md.
 #
 # Environment: as for peers.sh and failover.sh.
 set -euo pipefail

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Plants known bugs into the nodes, one at a time, and checks that the chaos suite finds each (docs/chaos.md).
+# Plants known bugs into the nodes, one at a time, and checks that the chaos suite finds each (docs/internals/chaos.md).
 #
 #   scripts/dev/chaos-mutations.sh [OUT] [BUG...]
 #

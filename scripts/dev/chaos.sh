@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the chaos suite: injects faults, chosen by a seed, into real nodes with real containers, and reports
-# every violated guarantee (docs/chaos.md).
+# every violated guarantee (docs/internals/chaos.md).
 #
 #   scripts/dev/chaos.sh --minutes N --seed S [--out DIR] [...]      all options: scripts/dev/chaos.sh --help
 #

@@ -96,11 +96,11 @@ async fn decide(queue: &QueueContext, job: JobId) -> bool {
         // Fail the job: it would otherwise crash again and again without anybody noticing.
         Err(error) => Verdict::Fail { reason: format!("failed to decide the job: {error}") },
     };
-    let mut proposed = queue.replica.propose(Command::DecideJob { job, verdict }).await;
+    let mut proposed = queue.replica.propose(domain::DecideJob { job, verdict }.into()).await;
     if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
         // It would always be too large, so report it where people see it.
         let verdict = Verdict::Fail { reason: format!("the decided job is too large: {error}") };
-        proposed = queue.replica.propose(Command::DecideJob { job, verdict }).await;
+        proposed = queue.replica.propose(domain::DecideJob { job, verdict }.into()).await;
     }
     match proposed {
         Ok(Reply::Refused(refusal)) => tracing::debug!(%job, %refusal, "job was already decided"),

@@ -124,12 +124,12 @@ fn plan_actions(
             let elapsed = now.millis_since(*since);
             is_busy |= elapsed <= MAX_BLOCKING.as_millis() as u64;
             if elapsed > options.expansion.as_millis() as u64 {
-                actions.push(Action::Propose(Box::new(Command::DeferDelivery {
+                actions.push(Action::Propose(Box::new(Command::from(domain::DeferDelivery {
                     delivery: *id,
                     fence: *fence,
                     reason: format!("node {node} did not expand it within {:?}", options.expansion),
                     not_before: now.plus_millis(retry_delay(delivery.tries).as_millis() as u64),
-                })));
+                }))));
             } else if !in_flight.contains(id) {
                 actions.push(Action::Request { node: *node, delivery: *id, fence: *fence });
             }
@@ -140,7 +140,10 @@ fn plan_actions(
             // Choose the node by id, and the next node at each try, so that one node with a bad disk does not
             // block a delivery.
             let node = live[(id.0 as usize).wrapping_add(usize::from(delivery.tries)) % live.len()];
-            actions.push(Action::Propose(Box::new(Command::AssignExpansion { delivery: id, node })));
+            actions.push(Action::Propose(Box::new(Command::from(domain::AssignExpansion {
+                delivery: id,
+                node,
+            }))));
         }
     }
     actions
@@ -221,7 +224,7 @@ mod tests {
         let actions = plan_actions(state, &[NODE], &super::super::Options::default(), in_flight);
         let given = |action: Action| match action {
             Action::Propose(command) => match *command {
-                Command::AssignExpansion { delivery, .. } => delivery.0,
+                Command::AssignExpansion(domain::AssignExpansion { delivery, .. }) => delivery.0,
                 other => panic!("{other:?}"),
             },
             Action::Request { delivery, .. } => panic!("{delivery} is requested again"),

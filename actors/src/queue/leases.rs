@@ -96,7 +96,7 @@ async fn mark_expired_nodes_lost(queue: &QueueContext, stop: &CancellationToken)
     let state = queue.replica.state();
     for (node, boot) in queue.leases.with_table(|table, now| table.expire(&state, now)) {
         tracing::warn!(%node, "lease of a node expired");
-        let command = Command::LoseNode { node, boot };
+        let command = Command::from(domain::LoseNode { node, boot });
         match stop.run_until_cancelled(queue.replica.propose(command)).await {
             // The node has registered again, or another leader was faster.
             Some(Ok(Reply::Refused(refusal))) => tracing::debug!(%node, %refusal, "node not marked as lost"),
@@ -116,7 +116,7 @@ async fn revoke_unacknowledged(queue: &QueueContext, unheld: &mut Unheld, stop: 
     let now = queue.leases.began.elapsed();
     for (node, attempt, fence) in unheld.look(now, acknowledge, &state, &queue.leases.heartbeats()) {
         let reason = format!("the node did not start it within {acknowledge:?}");
-        let command = Command::Unplace { attempt, fence, reason };
+        let command = Command::from(domain::Unplace { attempt, fence, reason });
         match stop.run_until_cancelled(queue.replica.propose(command)).await {
             Some(Ok(reply)) => {
                 // Whatever prevents the node from starting this attempt would also prevent the next one.

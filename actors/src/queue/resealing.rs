@@ -148,23 +148,19 @@ mod tests {
             api_url: "https://h".to_owned(),
             token: seal(Purpose::Statuses, "status")?,
         };
-        let put = Command::PutRepo {
-            id: RepoId(1),
-            name: "app".parse()?,
-            clone_url: "https://h/app".to_owned(),
-            webhook_secret: seal(Purpose::Webhooks, "hook")?,
-            labels: Labels::default(),
+        let put = Command::from(domain::PutRepo {
             access: Access { clone: CloneAs::Token(seal(Purpose::Fetching, "clone")?), status: Some(status) },
             approve_forks: true,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
+            ..domain::PutRepo::new(
+                RepoId(1),
+                "app".parse()?,
+                "https://h/app".to_owned(),
+                seal(Purpose::Webhooks, "hook")?,
+            )
+        });
+        let secret = |name: &str, value| {
+            Command::from(domain::PutSecret { repo: RepoId(1), name: name.to_owned(), value })
         };
-        let secret = |name: &str, value| Command::PutSecret { repo: RepoId(1), name: name.to_owned(), value };
         let odd = seal(Purpose::Jobs("OTHER"), "x")?;
         Ok([put, secret("A", seal(Purpose::Jobs("A"), "a")?), secret("ODD", odd)])
     }

@@ -30,7 +30,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         let (artifacts, hours) = (expired_artifacts(&state, now), keep.map(|keep| keep.as_secs() / 3600));
         drop(state);
         let deletions = [
-            ("finished runs", runs.len(), hours, Command::ForgetRuns { runs }),
+            ("finished runs", runs.len(), hours, Command::from(domain::ForgetRuns { runs })),
             ("expired artifacts", artifacts.len(), None, ExpireArtifacts { artifacts }.into()),
         ];
         for (what, count, retention_hours, command) in deletions.into_iter().filter(|deletion| deletion.1 > 0)

@@ -181,7 +181,7 @@ async fn carry_out(queue: &QueueContext, Plan { reservations, placements }: Plan
     if placements.is_empty() {
         return has_reserved;
     }
-    let reply = propose(queue, Command::Place { placements: placements.clone() }).await;
+    let reply = propose(queue, Command::from(domain::Place { placements: placements.clone() })).await;
     let Some(Reply::Placed { placed, refused }) = reply else { return has_reserved };
     for Placement { job, node, .. } in placements {
         match refused.iter().find(|(other, _)| *other == job) {

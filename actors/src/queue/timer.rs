@@ -60,7 +60,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         logged = invalid;
         for DueSchedule { repo, path, cron, zone, at } in due {
             let id = DeliveryId::from_parts(now, rand::random());
-            let command = Command::Tick { id, repo, path: path.clone(), cron, zone, due: at };
+            let command = Command::from(domain::Tick { id, repo, path: path.clone(), cron, zone, due: at });
             match stop.run_until_cancelled(queue.replica.propose(command)).await {
                 None => return Ok(()),
                 Some(Ok(Reply::Refused(refusal))) => {
@@ -76,7 +76,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         }
         let backoffs = due_backoffs(&state, now);
         for job in backoffs.0 {
-            match stop.run_until_cancelled(queue.replica.propose(Command::EndBackoff { job })).await {
+            match stop.run_until_cancelled(queue.replica.propose(domain::EndBackoff { job }.into())).await {
                 None => return Ok(()),
                 Some(Ok(Reply::Refused(refusal))) => {
                     tracing::debug!(%job, %refusal, "backoff of a job had already ended")

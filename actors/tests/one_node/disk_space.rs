@@ -38,7 +38,7 @@ async fn start_with_one_slot(copy: &Arc<OneCopy>, dir: &Path, boot: u64, is_slow
 
 fn submit_script(copy: &OneCopy, id: u128, script: &str) -> JobId {
     let (key, sender, run) = (id.to_string(), "t".to_owned(), new_run(RunId(id), &spec(vec![run(script)])));
-    copy.apply(Command::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 9 });
+    copy.apply(Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 9 }));
     JobId { run: RunId(id), index: 0 }
 }
 

@@ -45,7 +45,8 @@ impl Node {
     }
 
     fn place(&self, job: JobId) {
-        self.copy.apply(Command::Place { placements: vec![Placement { job, number: 1, node: ME }] });
+        self.copy
+            .apply(Command::from(domain::Place { placements: vec![Placement { job, number: 1, node: ME }] }));
         assert_eq!(self.copy.state().jobs.get(&job).unwrap().state, JobState::Placed);
     }
 

@@ -75,14 +75,14 @@ impl World {
         let state = self.node.copy.state();
         let due = state.triggers.get(&REPO).unwrap().schedules[0].last.plus_millis(1);
         let [path, cron, zone] = [PATH, CRON, ""].map(str::to_owned);
-        self.node.copy.apply(Command::Tick {
+        self.node.copy.apply(Command::from(domain::Tick {
             id: DeliveryId(due.0.into()),
             repo: REPO,
             path,
             cron,
             zone,
             due,
-        });
+        }));
         self.node
             .copy
             .until("the run is over", |now| now.runs.len() > state.runs.len() && now.open_jobs == 0)
@@ -146,7 +146,9 @@ async fn next_leader_repeats_a_message_that_had_no_answer() {
     received(&chat, 1);
     let copy = Arc::clone(&world.node.copy);
     world.node.handle.shutdown().await;
-    copy.apply(Command::ForgetRuns { runs: copy.state().runs.iter().map(|(id, _)| *id).collect() });
+    copy.apply(Command::from(domain::ForgetRuns {
+        runs: copy.state().runs.iter().map(|(id, _)| *id).collect(),
+    }));
     world.node =
         start_on(world.dir.path(), false, Rules::default(), (NodeId(1), copy), world.settings.clone()).await;
     assert_eq!(world.drained("chat").await.dropped, 0);
@@ -177,11 +179,14 @@ async fn old_message_is_given_up_and_the_rule_says_so() {
     world.rule("team", world.settings.mail_target(&to).unwrap());
     world.night().await;
     let state = world.node.copy.until("the receiver has refused", has_error).await;
-    world.node.copy.apply_at(state.now.plus_millis(3600 * 1000), Command::ForgetRuns { runs: Vec::new() });
+    world
+        .node
+        .copy
+        .apply_at(state.now.plus_millis(3600 * 1000), Command::from(domain::ForgetRuns { runs: Vec::new() }));
     assert!(world.drained("team").await.last_error.unwrap().1.contains("busy@example.com"));
     assert_eq!((world.mail.received(1).unwrap().len(), world.node.copy.state().notifications.len()), (1, 1));
     let later = state.now.plus_millis(limits::NOTIFICATION_MILLIS);
-    world.node.copy.apply_at(later, Command::ForgetRuns { runs: Vec::new() });
+    world.node.copy.apply_at(later, Command::from(domain::ForgetRuns { runs: Vec::new() }));
     let record = world.drained("chat").await;
     assert_eq!((record.dropped, record.last_sent_at), (1, None));
     assert!(record.last_error.unwrap().1.starts_with("gave up on team/demo#1: the receiver answered 500"));

@@ -44,13 +44,13 @@ pub fn submission(id: u128, labels: &[&str]) -> Command {
         ..NewJob::named("job")
     };
     let run = NewRun::of(RunId(id), "x", vec![job], vec![SpecBytes(Arc::from([1u8]))]);
-    Command::SubmitRun {
+    Command::from(domain::SubmitRun {
         key: String::new(),
         digest: [0; 32],
         sender: "t".to_owned(),
         run,
         max_open_jobs: 100,
-    }
+    })
 }
 
 /// Submits such a run and returns its job.
@@ -64,7 +64,7 @@ pub fn submit_with(copy: &OneCopy, id: u128, requirements: Requirements) -> JobI
 
 fn submit_changed(copy: &OneCopy, id: u128, change: impl FnOnce(&mut NewJob)) -> JobId {
     let mut command = submission(id, &[]);
-    if let Command::SubmitRun { run, .. } = &mut command {
+    if let Command::SubmitRun(domain::SubmitRun { run, .. }) = &mut command {
         change(&mut run.jobs[0]);
     }
     assert!(matches!(copy.apply(command), Reply::Run { .. }));

@@ -138,22 +138,12 @@ impl Pair {
     pub fn new(kind: Kind, number: u64) -> Self {
         let id = |n: u64| NodeId(number << 40 | n << 36 | u64::from(std::process::id()));
         let copy = OneCopy::led_by(id(1));
-        copy.apply(Command::PutRepo {
-            id: REPO,
-            name: "team/demo".parse().unwrap(),
-            clone_url: "https://forge.example/team/demo.git".to_owned(),
-            webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-            labels: Labels::default(),
-            access: Access::default(),
-            approve_forks: false,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        });
+        copy.apply(Command::from(domain::PutRepo::new(
+            REPO,
+            "team/demo".parse().unwrap(),
+            "https://forge.example/team/demo.git".to_owned(),
+            Sealed(Arc::from(&b"a sealed secret"[..])),
+        )));
         let shelves = Arc::new(Shelves::default());
         let nodes = [1, 2].map(|n| Node::new(kind, id(n), n, &copy, &shelves));
         Self { copy, nodes, shelves, next: AtomicU64::new(1) }
@@ -171,16 +161,16 @@ impl Pair {
         let (delivery, run) =
             (DeliveryId(n.into()), RunId(u128::from(self.nodes[0].id.0) << 8 | u128::from(n)));
         let (git_ref, payload) = (event.git_ref.clone(), event.payload.clone());
-        let accept = Command::AcceptDelivery {
+        let accept = Command::from(domain::AcceptDelivery {
             id: delivery,
             repo: REPO,
             key: n.to_string(),
             digest: [n as u8; 32],
             event,
             only_path: String::new(),
-        };
+        });
         self.copy.apply(accept);
-        self.copy.apply(Command::AssignExpansion { delivery, node: self.nodes[0].id });
+        self.copy.apply(Command::from(domain::AssignExpansion { delivery, node: self.nodes[0].id }));
         let state = self.copy.state();
         let DeliveryState::Expanding { fence, .. } = state.deliveries.get(&delivery).unwrap().state else {
             panic!("not given to the node: {:?}", state.deliveries.get(&delivery));
@@ -196,7 +186,7 @@ impl Pair {
         let encoded = |spec: &JobSpec| SpecBytes(codec::encode(spec).unwrap().into());
         let runs = vec![NewRun::of(run, "x", jobs, specs.iter().map(encoded).collect())];
         let commit = "c".repeat(40);
-        self.copy.apply(Command::ExpandDelivery {
+        self.copy.apply(Command::from(domain::ExpandDelivery {
             delivery,
             fence,
             commit,
@@ -208,7 +198,7 @@ impl Pair {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        });
+        }));
         run
     }
 
@@ -216,7 +206,7 @@ impl Pair {
     pub fn place(&self, run: RunId, index: u16, node: usize) -> Given {
         let attempt = AttemptId { job: JobId { run, index }, number: 1 };
         let placement = Placement { job: attempt.job, number: 1, node: self.nodes[node].id };
-        self.copy.apply(Command::Place { placements: vec![placement] });
+        self.copy.apply(Command::from(domain::Place { placements: vec![placement] }));
         let fence = self.copy.state().attempts.get(&attempt).unwrap().fence;
         Given { attempt, fence, node }
     }

@@ -113,7 +113,7 @@ fn facts(node: NodeId) -> NodeFacts {
 /// Places the attempt on the node and returns the fence.
 fn place(copy: &OneCopy, attempt: AttemptId, node: NodeId) -> Fence {
     let placement = Placement { job: attempt.job, number: attempt.number, node };
-    copy.apply(Command::Place { placements: vec![placement] });
+    copy.apply(Command::from(domain::Place { placements: vec![placement] }));
     domain_state(copy).attempts.get(&attempt).unwrap().fence
 }
 
@@ -137,13 +137,13 @@ impl Rig {
         let run = RunId(u128::from(node.0));
         let attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
         let executor = executor(node, init_binary::install(dir.path()).unwrap());
-        copy.apply(Command::SubmitRun {
+        copy.apply(Command::from(domain::SubmitRun {
             key: String::new(),
             digest: [0; 32],
             sender: "t".to_owned(),
             run: new_run(run, spec),
             max_open_jobs: 9,
-        });
+        }));
         copy.apply(Command::RegisterNode(facts(node)));
         let fence = place(&copy, attempt, node);
         assert_eq!(fence, FENCE);
@@ -194,39 +194,29 @@ impl Rig {
             from_fork,
             ..Event::of(EventKind::Push)
         };
-        self.copy.apply(Command::PutRepo {
-            id: repo,
-            name: "team/demo".parse().unwrap(),
+        self.copy.apply(Command::from(domain::PutRepo::new(
+            repo,
+            "team/demo".parse().unwrap(),
             clone_url,
-            webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-            labels: Labels::default(),
-            access: Access::default(),
-            approve_forks: false,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        });
+            Sealed(Arc::from(&b"a sealed secret"[..])),
+        )));
         let (key, only_path) = (String::new(), String::new());
-        self.copy.apply(Command::AcceptDelivery {
+        self.copy.apply(Command::from(domain::AcceptDelivery {
             id: delivery,
             repo,
             key,
             digest: [0; 32],
             event,
             only_path,
-        });
-        self.copy.apply(Command::AssignExpansion { delivery, node: self.node });
+        }));
+        self.copy.apply(Command::from(domain::AssignExpansion { delivery, node: self.node }));
         let state = domain_state(&self.copy);
         let DeliveryState::Expanding { fence, .. } = state.deliveries.get(&delivery).unwrap().state else {
             panic!("not given to the node: {:?}", state.deliveries.get(&delivery));
         };
         let mut runs = vec![new_run(run, spec)];
         runs[0].jobs[0].requirements = requirements.stored();
-        self.copy.apply(Command::ExpandDelivery {
+        self.copy.apply(Command::from(domain::ExpandDelivery {
             delivery,
             fence,
             commit: "c".repeat(40),
@@ -238,7 +228,7 @@ impl Rig {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        });
+        }));
         self.attempt = AttemptId { job: JobId { run, index: 0 }, number: 1 };
         self.fence = place(&self.copy, self.attempt, self.node);
     }

@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use domain::{AttemptId, ClusterState, JobId, Place};
+use domain::{AttemptId, ClusterState, CopyLocation, JobId};
 use futures::StreamExt;
 use raft_store::backup::{Backup, Contents, Writer};
 use replication::ClusterStorage;
@@ -75,7 +75,7 @@ impl Beside {
 /// Those of `out`.
 pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut Writer<W>) -> io::Result<()> {
     let mut packer = Packer { state, out, failures: BTreeMap::new(), missing: BTreeMap::new() };
-    let origin = |node| [Place::Node(node)];
+    let origin = |node| [CopyLocation::Node(node)];
     let mut sealed = BTreeSet::new();
     for (id, attempt) in state.attempts.iter() {
         match state.logs.get(id).map(|log| log.blob) {
@@ -89,7 +89,7 @@ pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut 
                 )?;
             }
             None => {
-                let second = state.open_logs.get(id).copied().flatten().map(Place::Node);
+                let second = state.open_logs.get(id).copied().flatten().map(CopyLocation::Node);
                 let places: Vec<_> = origin(attempt.node).into_iter().chain(second).collect();
                 packer.add(&format!("{LOG_PREFIX}{id}"), &places, storage.log(*id, 0, false))?;
             }
@@ -116,15 +116,15 @@ struct Packer<'a, W> {
     state: &'a ClusterState,
     out: &'a mut Writer<W>,
     /// For each set of places, how many reads in a row have failed, and when the last one did.
-    failures: BTreeMap<Vec<Place>, (u32, Instant)>,
-    missing: BTreeMap<Option<Place>, MissingData>,
+    failures: BTreeMap<Vec<CopyLocation>, (u32, Instant)>,
+    missing: BTreeMap<Option<CopyLocation>, MissingData>,
 }
 
 impl<W: Write> Packer<'_, W> {
     fn add(
         &mut self,
         name: &str,
-        places: &[Place],
+        places: &[CopyLocation],
         open: impl Future<Output = io::Result<ByteStream>>,
     ) -> io::Result<()> {
         let is_log = name.starts_with(LOG_PREFIX);
@@ -142,7 +142,7 @@ impl<W: Write> Packer<'_, W> {
                 self.out.part(GONE_PART)?;
                 self.out.flush()?;
                 // A wrong setting on this node makes the objects of the bucket look gone.
-                if error.kind() == io::ErrorKind::NotFound && !places.contains(&Place::Bucket) {
+                if error.kind() == io::ErrorKind::NotFound && !places.contains(&CopyLocation::Bucket) {
                     return Ok(());
                 }
                 error.to_string()
@@ -152,8 +152,8 @@ impl<W: Write> Packer<'_, W> {
             .insert(places.to_vec(), (failures + 1, if should_try { Instant::now() } else { failed_at }));
         let name = || {
             let node = match places.first() {
-                Some(Place::Node(node)) => *node,
-                Some(Place::Bucket) => return "the bucket".to_owned(),
+                Some(CopyLocation::Node(node)) => *node,
+                Some(CopyLocation::Bucket) => return "the bucket".to_owned(),
                 None => return "a removed node".to_owned(),
             };
             let removed = || self.state.removed.get(&node).map(|removed| &removed.name);

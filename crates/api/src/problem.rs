@@ -78,7 +78,7 @@ impl Code {
         serde_json::to_value(self).ok().and_then(|name| Some(name.as_str()?.to_owned())).unwrap_or_default()
     }
 
-    /// Exit code of the CLI for this error (docs/cli.md).
+    /// Exit code of the CLI for this error (docs/reference/cli.md).
     #[must_use]
     pub fn exit_code(self) -> u8 {
         match self {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use domain::{AttemptId, Blob, ClusterState, Digest, LostOutput, Place};
+use domain::{AttemptId, Blob, ClusterState, CopyLocation, Digest, LostOutput};
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
 
@@ -32,7 +32,7 @@ impl Surviving {
     /// What is neither here nor in the bucket.
     pub fn lost(&self, state: &ClusterState) -> LostOutput {
         let has_blob = |blob: Blob| {
-            self.blobs.contains(&blob.digest) || state.places(&blob.digest).contains(&Place::Bucket)
+            self.blobs.contains(&blob.digest) || state.places(&blob.digest).contains(&CopyLocation::Bucket)
         };
         state.lost_without(has_blob, |id| self.logs.contains(&id))
     }

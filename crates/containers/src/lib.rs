@@ -161,7 +161,9 @@ pub enum Error {
     #[error("cannot start the container: this node has no valid lease for the attempt")]
     NoLease,
     /// This machine lacks something. The job is not at fault, and another machine may have it.
-    #[error("this node's Docker daemon cannot {action}: {why}; see docs/operations.md for what a node needs")]
+    #[error(
+        "this node's Docker daemon cannot {action}: {why}; see docs/operations/install.md for what a node needs"
+    )]
     Machine {
         action: &'static str,
         /// The engine's own error text.

@@ -12,7 +12,7 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The stored format version of this build. Once a field is added, it is one more than the version of the
-/// last release. docs/compatibility.md lists the versions and the commits that they were released with.
+/// last release. docs/operations/upgrade.md lists the versions and the commits that they were released with.
 pub const FORMAT: u8 = 3;
 /// The version of the first release.
 pub const FIRST_FORMAT: u8 = 1;

@@ -1,4 +1,4 @@
-//! The invariants of the replicated state, numbered as in docs/invariants.md. Unit tests, the simulation and
+//! The invariants of the replicated state, numbered as in docs/internals/invariants.md. Unit tests, the simulation and
 //! the chaos tests check them.
 
 mod queue;
@@ -12,7 +12,7 @@ use crate::{AttemptId, ClusterState, DeliveryState, JobId, JobState, NodeId, Que
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invariant {number} is broken: {found}")]
 pub struct Violation {
-    /// The number in docs/invariants.md.
+    /// The number in docs/internals/invariants.md.
     pub number: &'static str,
     pub found: String,
 }

@@ -1,4 +1,4 @@
-//! Decides how far a run is trusted, and what runs of each level may use (docs/security.md).
+//! Decides how far a run is trusted, and what runs of each level may use (docs/operations/security.md).
 //!
 //! The only code that asks whether commits come from a fork.
 
@@ -30,7 +30,7 @@ macro_rules! resources {
         impl Resource {
             pub const ALL: &[Self] = &[$(Self::$resource,)*];
 
-            /// The name of its row in docs/security.md.
+            /// The name of its row in docs/operations/security.md.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self {

@@ -162,7 +162,7 @@ fn triggers() -> Triggers {
     }
 }
 
-/// Row 48 of docs/bad-input.md: each scheduled time counts once, whichever clock is wrong.
+/// Row 48 of docs/internals/bad-input.md: each scheduled time counts once, whichever clock is wrong.
 #[test]
 fn each_scheduled_time_is_accepted_only_once() {
     let mut cluster = Cluster::new();

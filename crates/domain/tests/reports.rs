@@ -1,4 +1,4 @@
-//! Which reports are accepted (row 46 of docs/bad-input.md), and clocks that are wrong (row 48).
+//! Which reports are accepted (row 46 of docs/internals/bad-input.md), and clocks that are wrong (row 48).
 
 use std::collections::BTreeSet;
 

@@ -13,7 +13,7 @@ use crate::support::{self, Cluster, REPO, START, job, put_repo, run};
 
 #[test]
 fn table_in_the_docs_has_every_resource_and_says_what_each_level_gets() {
-    let docs = include_str!("../../../docs/security.md");
+    let docs = include_str!("../../../docs/operations/security.md");
     let table = docs
         .lines()
         .skip_while(|line| !line.starts_with("| resource |"))
@@ -24,7 +24,9 @@ fn table_in_the_docs_has_every_resource_and_says_what_each_level_gets() {
     assert_eq!(rows.len() - 2, Resource::ALL.len());
     for resource in Resource::ALL {
         let row = rows.iter().find(|row| row[0] == resource.as_str());
-        let cells = row.unwrap_or_else(|| panic!("docs/security.md has no row for {resource:?}"))[1..].iter();
+        let cells = row.unwrap_or_else(|| panic!("docs/operations/security.md has no row for {resource:?}"))
+            [1..]
+            .iter();
         let cells = Vec::from_iter(cells.map(|cell| cell.starts_with("yes")));
         assert_eq!(cells, TrustLevel::ALL.map(|level| level.allows(*resource)), "{resource:?}");
     }

@@ -129,7 +129,7 @@ fn embedded_ipv4(address: Ipv6Addr) -> Option<Ipv4Addr> {
 mod tests {
     use super::*;
 
-    /// Row 24 of docs/bad-input.md: each kind of address, in all notations.
+    /// Row 24 of docs/internals/bad-input.md: each kind of address, in all notations.
     #[test]
     fn addresses_are_classified_in_every_notation() {
         for (address, wanted) in [

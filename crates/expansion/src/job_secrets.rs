@@ -176,29 +176,22 @@ mod tests {
             state.apply(index, &Entry::new(Timestamp(1), command)).0
         };
         for (id, name) in [(1, "app"), (2, "other")] {
-            let put = Command::PutRepo {
-                id: RepoId(id),
-                name: name.parse()?,
-                clone_url: "https://example.com/x".to_owned(),
-                webhook_secret: Sealed(vec![0].into()),
-                labels: Labels::default(),
-                access: Access::default(),
+            let put = Command::from(domain::PutRepo {
                 approve_forks: true,
-                docker: false.into(),
-                shares_actions: false.into(),
-                public_badges: false.into(),
-                over: None,
-                checks: Default::default(),
-                trust: Default::default(),
-                renamed: false.into(),
-            };
+                ..domain::PutRepo::new(
+                    RepoId(id),
+                    name.parse()?,
+                    "https://example.com/x".to_owned(),
+                    Sealed(vec![0].into()),
+                )
+            });
             assert!(matches!(apply(put), Reply::Repo { .. }));
         }
         for (repo, repo_name, name, value) in
             [(1, "app", "A", "1"), (1, "app", "B_2", "two\nlines"), (2, "other", "A", "not it")]
         {
             let value = Sealed(vault.seal(repo_name, Purpose::Jobs(name), value)?.into());
-            let put = Command::PutSecret { repo: RepoId(repo), name: name.to_owned(), value };
+            let put = Command::from(domain::PutSecret { repo: RepoId(repo), name: name.to_owned(), value });
             assert_eq!(apply(put), Reply::Done);
         }
         let push = Event::of(EventKind::Push);
@@ -211,7 +204,7 @@ mod tests {
         // A secret sealed with another key is missing, with the reason. The others are present.
         let other = self::vault("b")?;
         let value = Sealed(other.seal("app", Purpose::Jobs("A"), "new")?.into());
-        let put = Command::PutSecret { repo: RepoId(1), name: "A".to_owned(), value };
+        let put = Command::from(domain::PutSecret { repo: RepoId(1), name: "A".to_owned(), value });
         state.apply(index + 1, &Entry::new(Timestamp(1), put));
         let given = secrets(&other, &state, RepoId(1), &push);
         assert_eq!(given["A"], Ok("new".to_owned()));

@@ -1,4 +1,4 @@
-//! Tests genuine and forged webhooks (rows 1, 2, 8, 15 and 22 of docs/bad-input.md).
+//! Tests genuine and forged webhooks (rows 1, 2, 8, 15 and 22 of docs/internals/bad-input.md).
 
 use std::collections::BTreeMap;
 

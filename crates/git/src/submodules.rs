@@ -133,7 +133,7 @@ mod tests {
         assert!(listed(&entries(58_000)).is_err_and(|why| why.contains("more than 500 submodules")));
     }
 
-    /// Row 23 of docs/bad-input.md: CVE-2018-11235 (names), CVE-2018-17456 (a leading `-`), CVE-2024-32002 (`.git` on the way).
+    /// Row 23 of docs/internals/bad-input.md: CVE-2018-11235 (names), CVE-2018-17456 (a leading `-`), CVE-2024-32002 (`.git` on the way).
     #[test]
     fn names_and_paths_that_lead_elsewhere_are_refused() {
         for name in ["", "..", "../x", "a/../../x", "a\\..\\x", "a\nb", &"x".repeat(256)] {

@@ -1,5 +1,5 @@
 //! Tests what a checkout fetches from other places: submodules, large files and repositories over SSH
-//! (rows 23 to 25 of docs/bad-input.md).
+//! (rows 23 to 25 of docs/internals/bad-input.md).
 
 use std::fs;
 use std::os::unix::fs::symlink;

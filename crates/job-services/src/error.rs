@@ -19,7 +19,7 @@ pub(crate) enum Error {
     /// The toolkit recognizes the words before the colon.
     #[error("cache write denied: {0}")]
     ReadOnly(#[from] caches::SaveDenied),
-    #[error("cannot serve this method and path; docs/caches.md lists the services")]
+    #[error("cannot serve this method and path; docs/reference/caches.md lists the services")]
     NoRoute,
     #[error("invalid request: {0}")]
     Invalid(String),

@@ -74,12 +74,11 @@ impl Job {
 
     pub(crate) async fn mark_used(&self, entry: &CacheEntry) {
         let CacheEntry { scope, key, version, .. } = entry.clone();
-        let mark = self.storage.parts().replica.propose(Command::UseCache {
-            repo: self.caches.repo(),
-            scope,
-            key,
-            version,
-        });
+        let mark = self
+            .storage
+            .parts()
+            .replica
+            .propose(domain::UseCache { repo: self.caches.repo(), scope, key, version }.into());
         if let Ok(Err(error)) = tokio::time::timeout(MARK_TIMEOUT, mark).await {
             tracing::debug!(%error, "cannot record the use of a cache");
         }

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::buckets::Bucket;
-use domain::{Blob, ClusterState, NodeId, Place, Release, settings};
+use domain::{Blob, ClusterState, CopyLocation, NodeId, Release, settings};
 use raft_store::replica::SharedReplica;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
@@ -63,7 +63,7 @@ pub struct ClusterStorage {
 #[derive(Default)]
 struct Activity {
     /// When each place last failed to answer.
-    failures: Mutex<BTreeMap<Place, Instant>>,
+    failures: Mutex<BTreeMap<CopyLocation, Instant>>,
     /// The blob size that each node refused for lack of disk space, since the last survey began.
     refused: Mutex<BTreeMap<NodeId, u64>>,
     /// Blobs that are being fetched, and blobs that are being given to others.
@@ -74,7 +74,7 @@ struct Activity {
     /// Damaged copies without a good one to replace them. Surveys need not read them again.
     beyond_repair: Mutex<BTreeSet<Blob>>,
     /// Copies that a read found damaged or missing.
-    bad: Inbox<(Blob, Place)>,
+    bad: Inbox<(Blob, CopyLocation)>,
     surveyed: Mutex<Health>,
 }
 
@@ -154,21 +154,21 @@ impl ClusterStorage {
         *lock(&self.activity.surveyed)
     }
 
-    fn local_place(&self) -> Place {
-        Place::Node(self.parts.node)
+    fn local_place(&self) -> CopyLocation {
+        CopyLocation::Node(self.parts.node)
     }
 
-    fn suspect(&self, place: Place) {
+    fn suspect(&self, place: CopyLocation) {
         lock(&self.activity.failures).insert(place, Instant::now());
     }
 
-    fn is_suspect(&self, place: Place) -> bool {
+    fn is_suspect(&self, place: CopyLocation) -> bool {
         lock(&self.activity.failures).get(&place).is_some_and(|at| at.elapsed() < SUSPECT_DURATION)
     }
 
     /// The name of a place in messages.
-    fn name(&self, place: Place) -> String {
-        let Place::Node(node) = place else { return "the bucket".to_owned() };
+    fn name(&self, place: CopyLocation) -> String {
+        let CopyLocation::Node(node) = place else { return "the bucket".to_owned() };
         self.parts
             .replica
             .state()

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use domain::{AddCopies, Blob, Command, DropCopies, Place};
+use domain::{AddCopies, Blob, Command, CopyLocation, DropCopies};
 use futures::{StreamExt, stream};
 use metrics::{counter, gauge};
 use storage::blobs::{blocking, is_old};
@@ -76,7 +76,7 @@ impl ClusterStorage {
             let mut duties = storage.duties(&state);
             duties.unavailable.retain(|blob| storage.has_unlisted(*blob));
             duties.surplus.retain(|blob| {
-                !state.places(&blob.digest).contains(&Place::Bucket)
+                !state.places(&blob.digest).contains(&CopyLocation::Bucket)
                     || is_old(&blobs.path(&blob.digest), KEEP_UPLOADED).unwrap_or(false)
             });
             Ok((storage.health(&state), duties))
@@ -118,11 +118,12 @@ impl ClusterStorage {
         let Some(keep) = self.replicas_to_keep(&self.parts.replica.state()) else { return Ok(()) };
         let mut digests = Vec::new();
         for blob in surplus {
-            let relies_on_bucket = self.parts.replica.state().places(&blob.digest).contains(&Place::Bucket);
+            let relies_on_bucket =
+                self.parts.replica.state().places(&blob.digest).contains(&CopyLocation::Bucket);
             match if relies_on_bucket { self.check_bucket(*blob).await } else { Ok(()) } {
                 Ok(()) => digests.push(blob.digest),
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {
-                    self.activity.bad.add((*blob, Place::Bucket));
+                    self.activity.bad.add((*blob, CopyLocation::Bucket));
                 }
                 Err(error) => return Err(error),
             }
@@ -158,7 +159,7 @@ impl ClusterStorage {
     }
 
     /// Replaces the copy on this node or in the bucket with a good one.
-    async fn repair(&self, blob: Blob, place: Place) {
+    async fn repair(&self, blob: Blob, place: CopyLocation) {
         let is_listed = self.parts.replica.state().places(&blob.digest).contains(&place);
         if !is_listed || place == self.local_place() && self.has(blob).await {
             return;
@@ -166,7 +167,7 @@ impl ClusterStorage {
         counter!(BAD_COPIES).increment(1);
         let (name, at) = (hex::encode(blob.digest), self.name(place));
         let repaired = match self.fetch(blob, None).await {
-            Ok(()) if place == Place::Bucket => self.upload(blob).await,
+            Ok(()) if place == CopyLocation::Bucket => self.upload(blob).await,
             fetched => fetched,
         };
         // The fetch may have found the same copy bad again.
@@ -176,7 +177,7 @@ impl ClusterStorage {
         };
         tracing::error!(blob = name, at, %error, "cannot replace a damaged or missing copy; `troupe cluster forget-lost` lists what has no other");
         // The bucket stays listed: a wrong setting on this node also makes its objects look missing.
-        if place != Place::Bucket
+        if place != CopyLocation::Bucket
             && let Err(error) = self
                 .record(DropCopies { node: self.parts.node, digests: vec![blob.digest], keep: None })
                 .await

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use bytes::Bytes;
-use domain::{Blob, NodeId, Place};
+use domain::{Blob, CopyLocation, NodeId};
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use sha2::{Digest as _, Sha256};
@@ -44,7 +44,7 @@ impl ClusterStorage {
             return Ok(());
         }
         let mut places = self.remote_places(blob);
-        if let Some(first) = first.map(Place::Node) {
+        if let Some(first) = first.map(CopyLocation::Node) {
             places.retain(|place| *place != first);
             places.push_front(first);
         }
@@ -59,18 +59,18 @@ impl ClusterStorage {
     }
 
     /// The other places to ask for a blob, best first.
-    fn remote_places(&self, blob: Blob) -> VecDeque<Place> {
+    fn remote_places(&self, blob: Blob) -> VecDeque<CopyLocation> {
         let state = self.parts.replica.state();
         let mut places = state.places(&blob.digest).to_vec();
         if !state.keeps_copies() {
             let created = state
                 .files_and_caches()
                 .filter(|(created, node)| *created == blob && state.nodes.contains(node));
-            places.extend(created.map(|(_, node)| Place::Node(node)));
+            places.extend(created.map(|(_, node)| CopyLocation::Node(node)));
         }
         if places.is_empty() {
             // After a reseed or a restore, any node may have the disk of a removed one.
-            places.extend(state.nodes.iter().map(|(id, _)| Place::Node(*id)));
+            places.extend(state.nodes.iter().map(|(id, _)| CopyLocation::Node(*id)));
         }
         places.retain(|place| *place != self.local_place());
         places.sort_by_cached_key(|place| (!state.is_live(*place), self.is_suspect(*place), *place));
@@ -86,12 +86,13 @@ impl ClusterStorage {
     fn track_failures(
         &self,
         blob: Blob,
-        place: Place,
+        place: CopyLocation,
         read: io::Result<ByteStream>,
     ) -> io::Result<ByteStream> {
         let storage = self.clone();
         let failed = move |error: &io::Error| {
-            if place == Place::Bucket && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
+            if place == CopyLocation::Bucket
+                && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
             {
                 storage.suspect(place);
             } else if storage.parts.replica.state().places(&blob.digest).contains(&place) {
@@ -101,11 +102,13 @@ impl ClusterStorage {
         Ok(yielding(read.inspect_err(&failed)?.inspect_err(failed)))
     }
 
-    async fn read_at(&self, place: Place, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
+    async fn read_at(&self, place: CopyLocation, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
         let node = match place {
-            Place::Bucket => return self.track_failures(blob, place, self.read_bucket(blob, range).await),
-            Place::Node(node) if node == self.parts.node => return self.read_local(blob, range).await,
-            Place::Node(node) => node,
+            CopyLocation::Bucket => {
+                return self.track_failures(blob, place, self.read_bucket(blob, range).await);
+            }
+            CopyLocation::Node(node) if node == self.parts.node => return self.read_local(blob, range).await,
+            CopyLocation::Node(node) => node,
         };
         if self.parts.replica.state().keeps_copies() {
             return Ok(self.ask(node, Wanted::Range { blob, start: range.start, end: range.end }).await?);
@@ -124,7 +127,7 @@ impl ClusterStorage {
     pub(crate) async fn ask(&self, node: NodeId, wanted: Wanted) -> Result<ByteStream, FetchError> {
         let answer = self.parts.peers.fetch(node, wanted).await;
         if answer.as_ref().is_err_and(|error| !matches!(error, FetchError::NotThere | FetchError::NoRoom)) {
-            self.suspect(Place::Node(node));
+            self.suspect(CopyLocation::Node(node));
         }
         answer
     }
@@ -142,7 +145,7 @@ struct BlobReader {
     /// What is not read yet.
     rest: Range<u64>,
     /// The place being read, followed by those not asked yet.
-    places: VecDeque<Place>,
+    places: VecDeque<CopyLocation>,
     open: Option<ByteStream>,
     digest: Option<Sha256>,
     /// What went wrong at places that may have the blob.
@@ -150,7 +153,7 @@ struct BlobReader {
 }
 
 impl BlobReader {
-    fn new(storage: &ClusterStorage, blob: Blob, rest: Range<u64>, places: VecDeque<Place>) -> Self {
+    fn new(storage: &ClusterStorage, blob: Blob, rest: Range<u64>, places: VecDeque<CopyLocation>) -> Self {
         Self { storage: storage.clone(), blob, rest, places, open: None, digest: None, failures: Vec::new() }
     }
 
@@ -179,7 +182,7 @@ impl BlobReader {
         Ok(None)
     }
 
-    async fn next_at(&mut self, place: Place) -> io::Result<Bytes> {
+    async fn next_at(&mut self, place: CopyLocation) -> io::Result<Bytes> {
         let mut open = match self.open.take() {
             Some(open) => open,
             None => self.open_at(place).await?,
@@ -191,7 +194,7 @@ impl BlobReader {
     }
 
     /// A node that hangs is asked again after the others, and then gets the full time.
-    async fn open_at(&mut self, place: Place) -> io::Result<ByteStream> {
+    async fn open_at(&mut self, place: CopyLocation) -> io::Result<ByteStream> {
         let can_fail_over =
             self.places.len() > 1 && place != self.storage.local_place() && !self.storage.is_suspect(place);
         tokio::select! {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use domain::{AddCopies, Blob, Digest, NodeId, Place, Replicas};
+use domain::{AddCopies, Blob, CopyLocation, Digest, NodeId, Replicas};
 use futures::TryStreamExt;
 use metrics::counter;
 
@@ -20,9 +20,9 @@ pub(crate) const MAX_CONCURRENT_COPIES: usize = 4;
 #[derive(Debug, Default)]
 pub(crate) struct ReplicationResult {
     /// The places that have the blob now.
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<CopyLocation>,
     /// Those of them that got it in this try.
-    pub(crate) created: Vec<(Digest, Place)>,
+    pub(crate) created: Vec<(Digest, CopyLocation)>,
     /// Why the others did not take it.
     pub(crate) failures: Vec<String>,
     /// Whether one of them may take it soon. A full disk takes longer than a job should wait.
@@ -51,27 +51,27 @@ impl ClusterStorage {
             spread.places.push(self.local_place());
         }
         if self.uses_bucket(&self.parts.replica.state())
-            && !spread.places.contains(&Place::Bucket)
-            && !self.is_suspect(Place::Bucket)
+            && !spread.places.contains(&CopyLocation::Bucket)
+            && !self.is_suspect(CopyLocation::Bucket)
         {
             let uploaded = self.upload(blob).await.map_err(|error| {
                 tracing::warn!(%error, "cannot store a blob in the bucket; nodes keep it for now");
-                self.suspect(Place::Bucket);
+                self.suspect(CopyLocation::Bucket);
                 FetchError::Broken(error.to_string())
             });
-            self.record_copy(&mut spread, blob, Place::Bucket, uploaded);
+            self.record_copy(&mut spread, blob, CopyLocation::Bucket, uploaded);
         }
         let mut asked = Vec::new();
         while let [node, others @ ..] = &self.candidates(blob, &spread.places, &asked)[..] {
             asked.push(*node);
             let copied = self.copy_to(*node, blob, !others.is_empty()).await;
-            self.record_copy(&mut spread, blob, Place::Node(*node), copied);
+            self.record_copy(&mut spread, blob, CopyLocation::Node(*node), copied);
         }
         spread
     }
 
     /// Empty if the places are enough.
-    fn candidates(&self, blob: Blob, places: &[Place], asked: &[NodeId]) -> Vec<NodeId> {
+    fn candidates(&self, blob: Blob, places: &[CopyLocation], asked: &[NodeId]) -> Vec<NodeId> {
         let state = self.parts.replica.state();
         let replicas = Replicas::new(&state, self.replicas(&state));
         if replicas.are_enough(places) {
@@ -79,7 +79,7 @@ impl ClusterStorage {
         }
         let mut nodes = replicas.candidates(&blob.digest, places);
         nodes.retain(|node| !asked.contains(node));
-        nodes.sort_by_cached_key(|node| self.is_suspect(Place::Node(*node)));
+        nodes.sort_by_cached_key(|node| self.is_suspect(CopyLocation::Node(*node)));
         nodes
     }
 
@@ -87,7 +87,7 @@ impl ClusterStorage {
         &self,
         spread: &mut ReplicationResult,
         blob: Blob,
-        place: Place,
+        place: CopyLocation,
         copied: Result<(), FetchError>,
     ) {
         match copied {
@@ -111,11 +111,11 @@ impl ClusterStorage {
         if lock(&self.activity.refused).get(&node).is_some_and(|size| *size <= blob.size) {
             return Err(FetchError::NoRoom);
         }
-        let can_fail_over = has_alternatives && !self.is_suspect(Place::Node(node));
+        let can_fail_over = has_alternatives && !self.is_suspect(CopyLocation::Node(node));
         let answer = tokio::select! {
             answer = self.ask(node, Wanted::Copy { blob, from: self.parts.node }) => answer,
             () = tokio::time::sleep(FAILOVER_TIMEOUT), if can_fail_over => {
-                self.suspect(Place::Node(node));
+                self.suspect(CopyLocation::Node(node));
                 return Err(FetchError::TimedOut(FAILOVER_TIMEOUT));
             }
         };
@@ -125,7 +125,7 @@ impl ClusterStorage {
         let limit = COPY_BASE_TIMEOUT + Duration::from_secs(blob.size / MIN_BYTES_PER_SECOND);
         let result =
             tokio::time::timeout(limit, answer?.map_ok(Vec::from).try_concat()).await.map_err(|_| {
-                self.suspect(Place::Node(node));
+                self.suspect(CopyLocation::Node(node));
                 FetchError::TimedOut(limit)
             })?;
         let result = result.map_err(broken)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{Blob, ClusterState, Copies, Digest, NodeId, Place, Replicas};
+use domain::{Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, Replicas};
 
 use crate::ClusterStorage;
 
@@ -43,7 +43,7 @@ pub(crate) struct SurveyTasks {
     pub(crate) stored_bytes: u64,
 }
 
-fn blobs(state: &ClusterState) -> impl Iterator<Item = (Blob, &[Place])> {
+fn blobs(state: &ClusterState) -> impl Iterator<Item = (Blob, &[CopyLocation])> {
     state.copies.iter().map(|(digest, copies)| (Blob { digest: *digest, size: copies.size }, &*copies.places))
 }
 
@@ -70,8 +70,8 @@ impl ClusterStorage {
 
     #[must_use]
     pub fn at_risk(&self, state: &ClusterState, node: NodeId) -> AtRisk {
-        let (replicas, own) = (Replicas::new(state, self.replicas(state)), Place::Node(node));
-        let is_other = |place: &Place| *place != own && state.is_live(*place);
+        let (replicas, own) = (Replicas::new(state, self.replicas(state)), CopyLocation::Node(node));
+        let is_other = |place: &CopyLocation| *place != own && state.is_live(*place);
         let only_there = |blob: Blob, made_on: Option<NodeId>| match state.copies.get(&blob.digest) {
             Some(copies) => copies.places.contains(&own) && !copies.places.iter().any(is_other),
             None => made_on == Some(node),
@@ -80,8 +80,9 @@ impl ClusterStorage {
         for (id, attempt) in state.attempts.iter() {
             let second = state.open_logs.get(id).copied();
             let is_unsealed = attempt.node == node && (second.is_some() || !state.keeps_copies());
-            let is_copied =
-                second.flatten().is_some_and(|second| self.copies_logs() && is_other(&Place::Node(second)));
+            let is_copied = second
+                .flatten()
+                .is_some_and(|second| self.copies_logs() && is_other(&CopyLocation::Node(second)));
             let sealed = state.logs.get(id);
             risk.logs +=
                 u64::from(sealed.map_or(is_unsealed && !is_copied, |log| only_there(log.blob, None)));
@@ -146,6 +147,6 @@ impl ClusterStorage {
     }
 }
 
-fn lacks_copies(uses_bucket: bool, replicas: &Replicas<'_>, places: &[Place]) -> bool {
-    if uses_bucket { !places.contains(&Place::Bucket) } else { !replicas.are_enough(places) }
+fn lacks_copies(uses_bucket: bool, replicas: &Replicas<'_>, places: &[CopyLocation]) -> bool {
+    if uses_bucket { !places.contains(&CopyLocation::Bucket) } else { !replicas.are_enough(places) }
 }

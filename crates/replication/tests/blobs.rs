@@ -5,7 +5,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};
 
-use domain::{Artifact, Blob, Command, NodeId, Place, Progress, RunId};
+use domain::{Artifact, Blob, Command, CopyLocation, NodeId, Progress, RunId};
 use futures::TryStreamExt;
 use replication::buckets::Bucket;
 use replication::{AtRisk, Parts};
@@ -33,7 +33,7 @@ async fn produce(cluster: &Cluster) -> (Blob, RunId) {
 }
 
 fn holders(cluster: &Cluster, blob: Blob) -> Vec<u64> {
-    let id = |place: &Place| if let Place::Node(node) = place { Some(node.0) } else { None };
+    let id = |place: &CopyLocation| if let CopyLocation::Node(node) = place { Some(node.0) } else { None };
     cluster.state().places(&blob.digest).iter().filter_map(id).collect()
 }
 
@@ -83,7 +83,7 @@ async fn copies_are_made_again_after_a_loss_and_trimmed_after_a_return() {
     let kept = holders(&cluster, blob);
     assert_eq!(kept.len(), 2);
     assert!((1..=3).all(|n| is_garbage(&cluster, n, blob) != kept.contains(&n)));
-    cluster.apply(Command::ForgetRuns { runs: vec![run] });
+    cluster.apply(Command::from(domain::ForgetRuns { runs: vec![run] }));
     assert!((1..=3).all(|n| is_garbage(&cluster, n, blob)));
 }
 
@@ -149,7 +149,7 @@ async fn job_ends_with_a_warning_if_no_node_takes_a_copy() {
 async fn draining_node_gives_its_only_copy_away() {
     let cluster = Cluster::with(2, |parts| parts.replicas = 1);
     let (blob, _) = produce(&cluster).await;
-    cluster.apply(Command::SetDrain { node: NodeId(1), drain: true, until: None, life: None });
+    cluster.apply(Command::from(domain::SetDrain { node: NodeId(1), drain: true, until: None, life: None }));
     let at_risk = || cluster.node(2).at_risk(&cluster.state(), NodeId(1));
     let before = at_risk();
     assert_eq!(before.artifacts, 1);
@@ -188,11 +188,11 @@ async fn bucket_keeps_a_blob_until_nothing_uses_it() {
     let cluster = Cluster::with(2, |parts| parts.bucket = Some(bucket.clone()));
     let (blob, run) = produce(&cluster).await;
     survey(&cluster, &[1]).await;
-    assert_eq!(cluster.state().places(&blob.digest), [Place::Node(NodeId(1)), Place::Bucket]);
+    assert_eq!(cluster.state().places(&blob.digest), [CopyLocation::Node(NodeId(1)), CopyLocation::Bucket]);
     let own = fs::File::open(cluster.node(1).parts().blobs.path(&blob.digest)).unwrap();
     own.set_modified(SystemTime::UNIX_EPOCH).unwrap();
     survey(&cluster, &[1]).await;
-    assert_eq!(cluster.state().places(&blob.digest), [Place::Bucket]);
+    assert_eq!(cluster.state().places(&blob.digest), [CopyLocation::Bucket]);
     assert_eq!(cluster.node(2).collect_bucket(Duration::ZERO).await.unwrap(), 0);
     reads_right(&cluster, 2, blob).await;
 
@@ -200,7 +200,7 @@ async fn bucket_keeps_a_blob_until_nothing_uses_it() {
     let damaged = cluster.node(2).read_to_vec(blob, BLOCK_BYTES..BLOCK_BYTES + 9).await.unwrap_err();
     assert!(damaged.to_string().contains("is damaged"), "{damaged}");
 
-    cluster.apply(Command::ForgetRuns { runs: vec![run] });
+    cluster.apply(Command::from(domain::ForgetRuns { runs: vec![run] }));
     assert_eq!(cluster.node(2).collect_bucket(Duration::from_secs(3600)).await.unwrap(), 0);
     assert_eq!(cluster.node(2).collect_bucket(Duration::ZERO).await.unwrap(), 2);
 }

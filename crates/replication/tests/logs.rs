@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use domain::{AttemptId, Command, NodeId, Place, Timestamp};
+use domain::{AttemptId, Command, CopyLocation, NodeId, Timestamp};
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use replication::bulk::{FetchError, Peers, Wanted};
@@ -189,7 +189,9 @@ async fn copy_brings_back_a_sealed_log_whose_only_node_is_lost() {
     assert_eq!(read(&cluster, id).await.unwrap(), "a|");
     cluster.lose(1);
     let digest = cluster.state().logs.get(&id).unwrap().blob.digest;
-    cluster.until("the blob is back", |state| state.places(&digest).contains(&Place::Node(NodeId(3)))).await;
+    cluster
+        .until("the blob is back", |state| state.places(&digest).contains(&CopyLocation::Node(NodeId(3))))
+        .await;
 }
 
 /// Node 1 never answers.

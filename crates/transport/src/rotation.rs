@@ -119,6 +119,6 @@ fn warn<C: Renewable>(certificate: &C) {
         tracing::error!(%path, "{name} has expired, so new connections fail; replace it");
     } else {
         let days = days_left(certificate);
-        tracing::warn!(%path, days, "{name} expires soon; replace it (docs/operations.md, Certificates)");
+        tracing::warn!(%path, days, "{name} expires soon; replace it (docs/operations/certificates.md)");
     }
 }

@@ -1,4 +1,4 @@
-//! Tests the cluster port against bad peers (row 44 of docs/bad-input.md, and silent clients), on 127.0.0.1.
+//! Tests the cluster port against bad peers (row 44 of docs/internals/bad-input.md, and silent clients), on 127.0.0.1.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Valid and invalid workflow files as people write them (rows 16, 17, 19, 20 and 22 of `docs/bad-input.md`).
+//! Valid and invalid workflow files as people write them (rows 16, 17, 19, 20 and 22 of `docs/internals/bad-input.md`).
 
 use domain::{Action, Condition, EventKind, Native, NewJob, NewRun, Resources, Retry};
 

@@ -1,9 +1,9 @@
 //! The jobs, the simulated runner that reports them, and the check that each one ran once.
 
 use domain::{
-    AttemptId, AttemptReport, Blob, BootId, Capacity, ClusterState, Command, Fence, FinishAttempt, Labels,
-    LogIndex, NewJob, NewRun, NodeFacts, NodeId, Outcome, Place, Progress, Resources, RunId, SealedLog,
-    SpecBytes, StepResult, Timestamp,
+    AttemptId, AttemptReport, Blob, BootId, Capacity, ClusterState, Command, CopyLocation, Fence,
+    FinishAttempt, Labels, LogIndex, NewJob, NewRun, NodeFacts, NodeId, Outcome, Progress, Resources, RunId,
+    SealedLog, SpecBytes, StepResult, Timestamp,
 };
 use raft_store::Store;
 use raft_store::clock::{Clock, SystemClock};
@@ -73,7 +73,7 @@ pub async fn run_attempt(store: Store, node: NodeId, attempt: AttemptId, fence: 
     let finish = FinishAttempt {
         report: Box::new(report(end)),
         log: Some(SealedLog { blob, frame_bytes: blob.size }),
-        copies: second.map(|node| (blob.digest, Place::Node(node))).into_iter().collect(),
+        copies: second.map(|node| (blob.digest, CopyLocation::Node(node))).into_iter().collect(),
         warning: String::new(),
     };
     commit(&store, finish.into()).await.map(drop)

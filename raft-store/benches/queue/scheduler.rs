@@ -42,7 +42,8 @@ impl Scheduler {
                 tokio::time::sleep(DEBOUNCE).await;
                 continue;
             }
-            let committed = self.store.propose(Command::Place { placements: placements.clone() }).await?;
+            let committed =
+                self.store.propose(domain::Place { placements: placements.clone() }.into()).await?;
             return match committed.reply {
                 Reply::Placed { refused, .. } if refused.is_empty() => {
                     Ok((placements, Fence(committed.index)))

@@ -5,7 +5,7 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use domain::{ClusterId, ClusterState, NodeId, NodeName, Place, Release, Timestamp};
+use domain::{ClusterId, ClusterState, CopyLocation, NodeId, NodeName, Release, Timestamp};
 use openraft::LogId;
 
 use super::file::PartFile;
@@ -123,7 +123,7 @@ impl Backup {
         for (digest, _) in before.copies.iter().filter(|(digest, _)| has(digest)) {
             // The bucket does not count any more: it belongs to the old cluster, which deletes there.
             state.copies.update(digest, |copies| {
-                (copies.places, *copies.forgotten) = ([Place::Node(node)].into(), false)
+                (copies.places, *copies.forgotten) = ([CopyLocation::Node(node)].into(), false)
             });
         }
         // Drop unsent statuses and notifications: the old cluster may have sent newer ones since.

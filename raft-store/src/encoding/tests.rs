@@ -42,7 +42,7 @@ pub(crate) fn membership() -> RaftMembership<u64, NodeAddress> {
 
 /// One entry of each kind.
 pub(crate) fn entries() -> [(&'static str, EntryOf<TypeConfig>); 3] {
-    let command = Command::CancelRun { run: RunId(5), force: true };
+    let command = Command::from(domain::CancelRun { run: RunId(5), force: true });
     let proposal = Proposal::new(Entry::new(Timestamp(11), command));
     let entry = |index, payload| EntryOf::<TypeConfig> { log_id: log_id(3, index), payload };
     [

@@ -61,9 +61,14 @@ mod tests {
         let mut state = ClusterState::default();
         let name: domain::NodeName = "late".parse().expect("a good name");
         let (id, expires_at, cluster_addr) = (TokenId(1), Timestamp(60_000), "h:1".to_owned());
-        let made = Command::CreateJoinToken { id, name: "t".to_owned(), hash, expires_at };
-        let join =
-            Command::Join { token_hash: hash, node: NodeId(late), name, cluster_addr, request: [0; 32] };
+        let made = Command::from(domain::CreateJoinToken { id, name: "t".to_owned(), hash, expires_at });
+        let join = Command::from(domain::Join {
+            token_hash: hash,
+            node: NodeId(late),
+            name,
+            cluster_addr,
+            request: [0; 32],
+        });
         for (index, command) in [made, join].into_iter().enumerate() {
             state.apply(index as u64 + 1, &Entry::new(Timestamp(1), command));
         }

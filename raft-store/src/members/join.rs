@@ -182,8 +182,13 @@ async fn answer(store: &Store, join_request: &JoinRequest) -> JoinReply {
     }
     let request = Sha256::digest(&join_request.csr_pem).into();
     let cluster_addr = join_request.cluster_addr.clone();
-    let join =
-        Command::Join { token_hash, node: join_request.node, name: name.clone(), cluster_addr, request };
+    let join = Command::from(domain::Join {
+        token_hash,
+        node: join_request.node,
+        name: name.clone(),
+        cluster_addr,
+        request,
+    });
     let index = match store.propose_as(Some(Bearer::new(&join_request.secret)), join).await {
         Ok(committed) => match committed.reply {
             Reply::Refused(refusal) => return JoinReply::Refused(describe_refusal(&refusal, &name)),

@@ -195,7 +195,7 @@ impl Members {
         if let Some(why) = removal_objection(&observed, &self.effective_rules(), node.0) {
             return Err(refused(why));
         }
-        let command = Command::RemoveMember { node, name };
+        let command = Command::from(domain::RemoveMember { node, name });
         let deadline = Instant::now() + self.timings.propose * 9 / 10;
         let (view, clock) = (&self.view, &*self.clock);
         let groups = vec![(bearer.cloned(), vec![Arc::new(command)])];

@@ -22,7 +22,7 @@ type LastEntry = Option<LogIdOf<TypeConfig>>;
 pub(crate) const REPAIR_HINT: &str = "To repair this node, run `troupe cluster reseed --config FILE` on its machine, with \
      another node's address and an admin token: it gets its data from the other nodes. If they have no leader, run \
      `troupe cluster recover --config FILE` on one of them first. If there are none, run `troupe cluster restore BACKUP --config FILE --replace` \
-     (docs/operations.md, \"A node whose data is damaged\")";
+     (docs/operations/recovery.md, \"A node whose data is damaged\")";
 
 /// Decides which of Raft's requests this node may send and accept. Clones share it.
 #[derive(Debug, Clone, Default)]

@@ -51,11 +51,17 @@ async fn check(link: &mut Channel, secret: Option<&str>, command: Command, expec
 
 fn new_token(name: &str, secret: &str, right: Right) -> Command {
     let id = TokenId(secret.len() as u128);
-    Command::CreateToken { id, name: name.to_owned(), hash: hash(secret), right, expires_at: None }
+    Command::from(domain::CreateToken {
+        id,
+        name: name.to_owned(),
+        hash: hash(secret),
+        right,
+        expires_at: None,
+    })
 }
 
 fn cancel() -> Command {
-    Command::CancelRun { run: RunId(1), force: false }
+    Command::from(domain::CancelRun { run: RunId(1), force: false })
 }
 
 /// A cluster with a build node, an admin token and a submit token.
@@ -89,7 +95,7 @@ async fn a_build_node_speaks_for_itself_and_for_people_who_show_a_token() -> Res
     for (secret, command, expected) in [
         (None, report(PEER), Written),
         (None, register(PEER, "peer", "0.2.0"), Written),
-        (None, Command::Place { placements: Vec::new() }, Denied("only the leader")),
+        (None, Command::from(domain::Place { placements: Vec::new() }), Denied("only the leader")),
         (None, new_token("evil", "troupe_evil", Right::Admin), Denied("needs a token with the right admin")),
         (Some("troupe_guess"), new_token("evil", "troupe_evil", Right::Admin), Denied("is unknown")),
         (Some(SUBMIT), new_token("evil", "troupe_evil", Right::Admin), Denied("has the right submit")),

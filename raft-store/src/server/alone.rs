@@ -83,9 +83,20 @@ impl Alone {
     pub(crate) async fn admit(&self, node: u64, name: &str) -> Result {
         let (token_hash, state) = ([node as u8; 32], self.store.state());
         let (id, expires_at) = (TokenId(node.into()), state.now.plus_millis(60_000));
-        let made = Command::CreateJoinToken { id, name: name.to_owned(), hash: token_hash, expires_at };
+        let made = Command::from(domain::CreateJoinToken {
+            id,
+            name: name.to_owned(),
+            hash: token_hash,
+            expires_at,
+        });
         let (node, cluster_addr) = (NodeId(node), "127.0.0.1:1".to_owned());
-        let join = Command::Join { token_hash, node, name: name.parse()?, cluster_addr, request: [0; 32] };
+        let join = Command::from(domain::Join {
+            token_hash,
+            node,
+            name: name.parse()?,
+            cluster_addr,
+            request: [0; 32],
+        });
         for command in [made, join] {
             self.store.propose(command).await?.accepted()?;
         }

@@ -1,5 +1,5 @@
-//! Tests peers with a valid certificate that send bad data (rows 45 and 46 of docs/bad-input.md, and the
-//! traps in section 9 of docs/architecture.md). Each one gets an answer or loses its link, and the node keeps
+//! Tests peers with a valid certificate that send bad data (rows 45 and 46 of docs/internals/bad-input.md, and the
+//! traps in docs/internals/libraries.md). Each one gets an answer or loses its link, and the node keeps
 //! running.
 
 use std::sync::Arc;

@@ -46,17 +46,17 @@ fn sealed() -> Sealed {
 
 fn submit(run: u64) -> Command {
     let (id, specs) = (job(run).run, vec![SpecBytes(Arc::from([1_u8; 512]))]);
-    Command::SubmitRun {
+    Command::from(domain::SubmitRun {
         key: format!("token:{run}"),
         digest: [run as u8; 32],
         sender: "somebody".to_owned(),
         run: NewRun::of(id, "a job that was done", vec![NewJob::named("build")], specs),
         max_open_jobs: u32::MAX,
-    }
+    })
 }
 
 fn place(run: u64, node: NodeId) -> Command {
-    Command::Place { placements: vec![Placement { job: job(run), number: 1, node }] }
+    Command::from(domain::Place { placements: vec![Placement { job: job(run), number: 1, node }] })
 }
 
 /// Writes a backup of a cluster with `runs` finished runs.
@@ -69,7 +69,11 @@ fn write_filled(runs: u64, file: &Path) -> Result {
             _ => Ok(Fence(index)),
         }
     };
-    apply(Command::InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [7; 32] })?;
+    apply(Command::from(domain::InitCluster {
+        cluster: ClusterId(1),
+        token: TokenId(1),
+        token_hash: [7; 32],
+    }))?;
     apply(register(node))?;
     for run in 1..=runs {
         apply(submit(run))?;
@@ -161,43 +165,39 @@ fn cache(key: &str, node: NodeId, digest: [u8; 32]) -> Command {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    Command::PutCache { repo: REPO, entry, most_bytes: 100 }
+    Command::from(domain::PutCache { repo: REPO, entry, most_bytes: 100 })
 }
 
 /// Commands in order, for the entries from `next` on. One push has become a finished run whose status is not
 /// sent yet. Another push is being expanded. One job runs and one waits. There are two caches.
 fn underway(node: NodeId, next: u64) -> Vec<Command> {
     let status = StatusApi { forge: "gitea".to_owned(), api_url: "http://x".to_owned(), token: sealed() };
-    let accept = |id: DeliveryId, key: &str| Command::AcceptDelivery {
-        id,
-        repo: REPO,
-        key: key.to_owned(),
-        digest: [id.0 as u8; 32],
-        event: Event::of(EventKind::Push),
-        only_path: String::new(),
+    let accept = |id: DeliveryId, key: &str| {
+        Command::from(domain::AcceptDelivery {
+            id,
+            repo: REPO,
+            key: key.to_owned(),
+            digest: [id.0 as u8; 32],
+            event: Event::of(EventKind::Push),
+            only_path: String::new(),
+        })
     };
     let failed =
         NewRun { error: Some("ci.yml:1:1: no".to_owned()), ..NewRun::of(RunId(9), "ci", vec![], vec![]) };
     vec![
-        Command::PutRepo {
-            id: REPO,
-            name: "o/r".parse().expect("a good name"),
-            clone_url: "https://example.com/o/r".to_owned(),
-            webhook_secret: sealed(),
-            labels: Default::default(),
+        Command::from(domain::PutRepo {
             access: Access { status: Some(status), ..Access::default() },
             approve_forks: true,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        },
+            ..domain::PutRepo::new(
+                REPO,
+                "o/r".parse().expect("a good name"),
+                "https://example.com/o/r".to_owned(),
+                sealed(),
+            )
+        }),
         accept(PUSHED, "gitea:1"),
-        Command::AssignExpansion { delivery: PUSHED, node },
-        Command::ExpandDelivery {
+        Command::from(domain::AssignExpansion { delivery: PUSHED, node }),
+        Command::from(domain::ExpandDelivery {
             delivery: PUSHED,
             fence: Fence(next + 2),
             commit: "c".to_owned(),
@@ -209,9 +209,9 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        },
+        }),
         accept(WAITS, "gitea:2"),
-        Command::AssignExpansion { delivery: WAITS, node },
+        Command::from(domain::AssignExpansion { delivery: WAITS, node }),
         submit(1),
         place(1, node),
         submit(2),

@@ -1,5 +1,5 @@
 //! Short runs of the chaos suite, each with some of the fault classes. `scripts/dev/chaos.sh` runs it for longer
-//! (docs/chaos.md).
+//! (docs/internals/chaos.md).
 
 use std::path::Path;
 use std::time::Duration;

@@ -119,32 +119,22 @@ impl Request {
         };
         Some(match *self {
             Self::Register => Command::RegisterNode(worker()?),
-            Self::Write { key, value } => Command::PutRepo {
-                id: RepoId(u128::from(value)),
-                name: repo_name(key).parse().ok()?,
-                clone_url: format!("v:{value}"),
-                webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-                labels: Labels::default(),
-                access: Access::default(),
-                approve_forks: false,
-                docker: false.into(),
-                shares_actions: false.into(),
-                public_badges: false.into(),
-                over: None,
-                checks: Default::default(),
-                trust: Default::default(),
-                renamed: false.into(),
-            },
-            Self::Submit { key, run } => Command::SubmitRun {
+            Self::Write { key, value } => Command::from(domain::PutRepo::new(
+                RepoId(u128::from(value)),
+                repo_name(key).parse().ok()?,
+                format!("v:{value}"),
+                Sealed(Arc::from(&b"a sealed secret"[..])),
+            )),
+            Self::Submit { key, run } => Command::from(domain::SubmitRun {
                 key: format!("k{key}"),
                 digest: [7; 32],
                 sender: "client".to_owned(),
                 run: new_run(run),
                 max_open_jobs: u32::MAX,
-            },
-            Self::Place { run, number } => {
-                Command::Place { placements: vec![Placement { job: job(run), number, node: WORKER }] }
-            }
+            }),
+            Self::Place { run, number } => Command::from(domain::Place {
+                placements: vec![Placement { job: job(run), number, node: WORKER }],
+            }),
             Self::Start { run, number, fence } => {
                 report(run, number, fence, Progress::Started { at: Timestamp(1) })
             }
@@ -166,11 +156,11 @@ impl Request {
                     },
                 )
             }
-            Self::Unplace { run, number, fence } => Command::Unplace {
+            Self::Unplace { run, number, fence } => Command::from(domain::Unplace {
                 attempt: AttemptId { job: job(run), number },
                 fence: Fence(fence),
                 reason: "taken back".to_owned(),
-            },
+            }),
             _ => return None,
         })
     }

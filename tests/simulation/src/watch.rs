@@ -1,5 +1,5 @@
 //! Checks what must hold at every moment, from outside the nodes: one leader per term, one state per log
-//! index, no entry applied twice or undone, and the invariants of docs/invariants.md.
+//! index, no entry applied twice or undone, and the invariants of docs/internals/invariants.md.
 
 use std::collections::BTreeMap;
 

@@ -123,7 +123,7 @@ fn jobs_with_pending_status(state: &ClusterState, run: RunId) -> impl Iterator<I
 /// The command that takes a status out of the outbox.
 fn sent_command(run: RunId, job: Option<u16>, fence: Fence) -> Command {
     match job {
-        None => Command::NoticeSent { run, fence },
+        None => Command::from(domain::NoticeSent { run, fence }),
         Some(index) => JobStatusSent { job: JobId { run, index }, fence }.into(),
     }
 }

@@ -151,7 +151,7 @@ pub(super) fn certificates(facts: &Facts) -> Vec<Finding> {
         (
             "the CA's certificate",
             |it| Some(it.ca_expires),
-            "replace the CA (docs/operations.md, Certificates)",
+            "replace the CA (docs/operations/certificates.md)",
         ),
         ("the cluster certificate", |it| Some(it.certificate_expires), "renew it with `troupe ca issue`"),
         ("the HTTPS certificate", |it| it.https_expires, "replace the files http.cert and http.key"),

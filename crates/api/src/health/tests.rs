@@ -65,22 +65,16 @@ fn checkup(facts: &mut Facts, member: usize) -> &mut Checkup {
 
 /// Registers the repository `app-NUMBER`, whose webhook secret is sealed with this key.
 fn put_repo(facts: &mut Facts, number: u128, key: KeyId) {
-    let command = Command::PutRepo {
-        id: RepoId(number),
-        name: format!("app-{number}").parse().unwrap(),
-        clone_url: "https://forge/app".to_owned(),
-        webhook_secret: Sealed([&[1][..], &key.0, &[0; 28]].concat().into()),
-        labels: Labels::default(),
-        access: Access::default(),
+    let command = Command::from(domain::PutRepo {
         approve_forks: true,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
-        over: None,
-        checks: Default::default(),
         trust: domain::TrustSettings { separates_volumes: true, ..Default::default() }.into(),
-        renamed: false.into(),
-    };
+        ..domain::PutRepo::new(
+            RepoId(number),
+            format!("app-{number}").parse().unwrap(),
+            "https://forge/app".to_owned(),
+            Sealed([&[1][..], &key.0, &[0; 28]].concat().into()),
+        )
+    });
     apply(facts, command);
 }
 

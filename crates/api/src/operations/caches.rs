@@ -83,7 +83,8 @@ async fn remove_caches(call: &Call<'_, RemoveCaches>) -> Result<CachesRemoved, P
     call.api.store.linearizable().await?;
     let repo = call.path_repo()?;
     let removed = call.queries().caches(repo).filter(|(id, _)| selection.matches(id)).count();
-    let command = Command::RemoveCaches { repo, scope: selection.scope, key_prefix: selection.key };
+    let command =
+        Command::from(domain::RemoveCaches { repo, scope: selection.scope, key_prefix: selection.key });
     call.commit(command).await?;
     Ok(CachesRemoved { removed })
 }

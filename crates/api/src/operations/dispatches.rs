@@ -132,7 +132,7 @@ async fn accept(
     let digest =
         Sha256::new_with_prefix(unique).chain_update([0]).chain_update(identity.body).finalize().into();
     let key = if identity.key.is_empty() { identity.key } else { format!("api:{}", identity.key) };
-    let command = Command::AcceptDelivery { id, repo, key, digest, event, only_path };
+    let command = Command::from(domain::AcceptDelivery { id, repo, key, digest, event, only_path });
     match call.propose(command).await? {
         Reply::Delivery { id, duplicate } => {
             let delivery = Some(id.to_string());

@@ -50,14 +50,14 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<Environm
     }
     let known = call.queries().environment(repo, &name).map(|known| known.approval);
     let existed = known.is_some();
-    let command = Command::PutEnvironment {
+    let command = Command::from(domain::PutEnvironment {
         repo,
         name: name.clone(),
         approval: approval.or(known).unwrap_or(false),
         prevent_self_review: prevent_self_review.into(),
         refs: refs.into(),
         wait_seconds: wait_seconds.into(),
-    };
+    });
     call.commit(command).await?;
     Ok(EnvironmentPut { name, existed })
 }
@@ -75,6 +75,6 @@ operation! {
 async fn remove_environment(call: &Call<'_, RemoveEnvironment>) -> Result<EnvironmentRemoved, Problem> {
     let repo = call.path_repo()?;
     let name: String = call.request.path_param("environment")?;
-    call.commit(Command::RemoveEnvironment { repo, name: name.clone() }).await?;
+    call.commit(Command::from(domain::RemoveEnvironment { repo, name: name.clone() })).await?;
     Ok(EnvironmentRemoved { removed: name })
 }

@@ -234,14 +234,14 @@ async fn accept(
     let mut digest = Sha256::new();
     digest.update(repo.to_string());
     digest.update(delivery.digest);
-    let command = Command::AcceptDelivery {
+    let command = Command::from(domain::AcceptDelivery {
         id,
         repo,
         key: delivery.key,
         digest: digest.finalize().into(),
         event: delivery.event.for_release(api.queries(None).release()),
         only_path: String::new(),
-    };
+    });
     let committed = api.store.propose(command).await.inspect_err(|_| count_webhook(forge, "unavailable"))?;
     match committed.reply {
         Reply::Delivery { id, duplicate } => {

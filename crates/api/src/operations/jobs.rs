@@ -122,6 +122,6 @@ async fn reject_job(call: &Call<'_, RejectJob>) -> Result<Reviewed, Problem> {
 
 async fn review(call: &Context<'_>, approve: bool) -> Result<Reviewed, Problem> {
     let job = call.path_job()?;
-    call.commit(Command::ReviewJob { job, approve, sender: call.caller.sender() }).await?;
+    call.commit(Command::from(domain::ReviewJob { job, approve, sender: call.caller.sender() })).await?;
     Ok(Reviewed { job: job.to_string(), approved: approve })
 }

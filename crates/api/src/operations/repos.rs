@@ -114,11 +114,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<RepoPut, Problem> {
         (None, None) => Labels::default(),
     };
     let registration = registration::merge(call.api, &name, input, before.as_ref())?;
-    let command = Command::PutRepo {
-        id: RepoId::from_parts(now(), rand::random()),
-        name: name.clone(),
-        clone_url: registration.clone_url,
-        webhook_secret: registration.webhook_secret,
+    let command = Command::from(domain::PutRepo {
         labels,
         access: registration.access,
         approve_forks: registration.approve_forks,
@@ -129,7 +125,13 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<RepoPut, Problem> {
         trust: registration.trust.into(),
         renamed,
         over: before.map(|repo| repo.version),
-    };
+        ..domain::PutRepo::new(
+            RepoId::from_parts(now(), rand::random()),
+            name.clone(),
+            registration.clone_url,
+            registration.webhook_secret,
+        )
+    });
     match call.change(command).await? {
         Reply::Repo { id, existed } => {
             let new_secrets = secret_names(call, &name);
@@ -181,6 +183,6 @@ operation! {
 async fn remove_repo(call: &Call<'_, RemoveRepo>) -> Result<RepoRemoved, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
     let repo = call.queries().resolve_repo(&name)?;
-    call.commit(Command::RemoveRepo { id: repo }).await?;
+    call.commit(Command::from(domain::RemoveRepo { id: repo })).await?;
     Ok(RepoRemoved { removed: name.to_string() })
 }

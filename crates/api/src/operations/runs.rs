@@ -70,13 +70,13 @@ async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<RunMade, Problem> 
     let image = workflow::image_hint(&input.image).filter(|_| call.queries().release() >= Release::SECOND);
     let mut run = new_run(input)?;
     run.jobs[0].image = image.into();
-    let command = Command::SubmitRun {
+    let command = Command::from(domain::SubmitRun {
         key,
         digest: Sha256::digest(&body.bytes).into(),
         sender: call.caller.sender(),
         run,
         max_open_jobs: call.api.max_open_jobs(),
-    };
+    });
     created_run(call.propose(command).await?)
 }
 
@@ -190,7 +190,7 @@ operation! {
 async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<Cancelling, Problem> {
     let run = call.path_run().await?;
     let force = call.request.param("force")?.unwrap_or(false);
-    call.commit(Command::CancelRun { run, force }).await?;
+    call.commit(Command::from(domain::CancelRun { run, force })).await?;
     Ok(Cancelling { cancelling: run.to_string() })
 }
 
@@ -210,7 +210,7 @@ operation! {
 
 async fn pause_run(call: &Call<'_, PauseRun>) -> Result<Pausing, Problem> {
     let run = call.path_run().await?;
-    call.commit(Command::PauseRun { run, sender: call.caller.sender() }).await?;
+    call.commit(Command::from(domain::PauseRun { run, sender: call.caller.sender() })).await?;
     Ok(Pausing { pausing: run.to_string() })
 }
 
@@ -226,7 +226,7 @@ operation! {
 
 async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<Resuming, Problem> {
     let run = call.path_run().await?;
-    call.commit(Command::ResumeRun { run }).await?;
+    call.commit(Command::from(domain::ResumeRun { run })).await?;
     Ok(Resuming { resuming: run.to_string() })
 }
 
@@ -245,7 +245,7 @@ operation! {
 
 async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<Approving, Problem> {
     let run = call.path_run().await?;
-    call.commit(Command::ApproveRun { run, sender: call.caller.sender() }).await?;
+    call.commit(Command::from(domain::ApproveRun { run, sender: call.caller.sender() })).await?;
     Ok(Approving { approving: run.to_string() })
 }
 
@@ -277,7 +277,7 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<RunMade, Problem> {
     call.api.admit_new_jobs()?;
     let id = RunId::from_parts(now(), rand::random());
     let command = match scope {
-        None => Command::Rerun { id, of, sender, key },
+        None => Command::from(domain::Rerun { id, of, sender, key }),
         Some(scope) => RerunJobs { id, of, scope, sender, key }.into(),
     };
     created_run(call.change(command).await?)

@@ -78,7 +78,7 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<SecretPut, Problem
         (value, Some(limits), environment) => {
             PutLimitedSecret { repo: id, environment, name: name.clone(), value, limits }.into()
         }
-        (Some(value), None, None) => Command::PutSecret { repo: id, name: name.clone(), value },
+        (Some(value), None, None) => Command::from(domain::PutSecret { repo: id, name: name.clone(), value }),
         (Some(value), None, Some(environment)) => {
             PutEnvironmentSecret { repo: id, environment, name: name.clone(), value }.into()
         }
@@ -103,7 +103,7 @@ async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, P
     let repo = call.path_repo()?;
     let name = setting_name(call.request, "secret")?;
     let command = match call.request.param::<String>("environment")? {
-        None => Command::RemoveSecret { repo, name: name.clone() },
+        None => Command::from(domain::RemoveSecret { repo, name: name.clone() }),
         Some(environment) => RemoveEnvironmentSecret { repo, environment, name: name.clone() }.into(),
     };
     call.commit(command).await?;

@@ -53,13 +53,13 @@ async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<TokenMade, Pro
     let Some(right) = input.right.api_right() else { return create_join(call, input).await };
     let secret = format!("troupe_{}", hex::encode(rand::random::<[u8; 32]>()));
     let id = TokenId::from_parts(now(), rand::random());
-    let command = Command::CreateToken {
+    let command = Command::from(domain::CreateToken {
         id,
         name: input.name,
         hash: auth::hash(&secret),
         right,
         expires_at: input.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
-    };
+    });
     call.commit(command).await?;
     Ok(TokenMade { id: id.to_string(), token: secret })
 }
@@ -75,7 +75,7 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<TokenMade, P
     let id = TokenId::from_parts(now(), rand::random());
     let expires_at = now().plus_millis(seconds.saturating_mul(1000));
     let (name, hash) = (input.name, ticket.hash());
-    call.commit(Command::CreateJoinToken { id, name, hash, expires_at }).await?;
+    call.commit(Command::from(domain::CreateJoinToken { id, name, hash, expires_at })).await?;
     Ok(TokenMade { id: id.to_string(), token: ticket.to_string() })
 }
 
@@ -91,6 +91,6 @@ operation! {
 
 async fn revoke_token(call: &Call<'_, RevokeToken>) -> Result<TokenRevoked, Problem> {
     let id: TokenId = call.request.path_param("token")?;
-    call.commit(Command::RevokeToken { id }).await?;
+    call.commit(Command::from(domain::RevokeToken { id })).await?;
     Ok(TokenRevoked { revoked: id.to_string() })
 }

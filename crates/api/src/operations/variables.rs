@@ -58,7 +58,7 @@ async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<VariablePut, P
     let existed =
         call.queries().variable_views(repo, environment.as_deref())?.iter().any(|known| known.name == name);
     let command = match environment {
-        None => Command::PutVariable { repo, name: name.clone(), value },
+        None => Command::from(domain::PutVariable { repo, name: name.clone(), value }),
         Some(environment) => PutEnvironmentVariable { repo, environment, name: name.clone(), value }.into(),
     };
     call.commit(command).await?;
@@ -80,7 +80,7 @@ async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemo
     let repo = call.path_repo()?;
     let name = setting_name(call.request, "variable")?;
     let command = match call.request.param::<String>("environment")? {
-        None => Command::RemoveVariable { repo, name: name.clone() },
+        None => Command::from(domain::RemoveVariable { repo, name: name.clone() }),
         Some(environment) => RemoveEnvironmentVariable { repo, environment, name: name.clone() }.into(),
     };
     call.commit(command).await?;

@@ -141,7 +141,7 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
 /// Records the use of a cache. It decides which caches are removed first, and nothing else depends on it.
 async fn record_use(ctx: &StepContext, repo: RepoId, entry: &CacheEntry) {
     let CacheEntry { scope, key, version, .. } = entry.clone();
-    let proposal = ctx.node.replica.propose(Command::UseCache { repo, scope, key, version });
+    let proposal = ctx.node.replica.propose(domain::UseCache { repo, scope, key, version }.into());
     if let Ok(Err(error)) = tokio::time::timeout(PROPOSE_TIMEOUT, proposal).await {
         tracing::debug!(%error, "cannot record the use of a cache");
     }

@@ -136,12 +136,8 @@ impl ActionProvider {
             // A step in the background may be using it.
             if tokio::fs::symlink_metadata(actions.join(&directory)).await.is_err() {
                 let (repository, staging) = (self.repository(source)?, staging.join("action"));
-                let added = self.node.mirrors.add_action(
-                    &repository,
-                    &source.commit,
-                    &staging,
-                    actions, &directory,
-                );
+                let added =
+                    self.node.mirrors.add_action(&repository, &source.commit, &staging, actions, &directory);
                 added.await.map_err(|error| fetch_error(source, error))?;
             }
         }

@@ -1,4 +1,4 @@
-//! A seeded simulation of the scheduler, the leases and the runners, in virtual time (docs/simulation.md).
+//! A seeded simulation of the scheduler, the leases and the runners, in virtual time (docs/internals/simulation.md).
 //!
 //! `TROUPE_SIM_SEEDS` sets the number of histories with faults, and `TROUPE_SIM_FIRST` the first seed. The other
 //! kinds of histories are fractions of that number.

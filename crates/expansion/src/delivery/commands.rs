@@ -16,7 +16,7 @@ pub(super) async fn expansion_command(
 ) -> Result<Command, ExpansionError> {
     let ExpansionInputs { event, workflows, triggers } = read.as_ref().map_err(ExpansionError::clone)?;
     let CreatedRuns { runs, reason, uses_run_numbers } = workflows.create_runs(state, repo).await?;
-    Ok(Command::ExpandDelivery {
+    Ok(Command::from(domain::ExpandDelivery {
         delivery,
         fence,
         commit: event.commit.clone(),
@@ -28,7 +28,7 @@ pub(super) async fn expansion_command(
         numbers_from: uses_run_numbers.then(|| next_run_number(state, repo)),
         merge: event.merge.clone(),
         verified: event.verified.clone(),
-    })
+    }))
 }
 
 /// The command that ends a delivery which cannot be expanded. The error says why it waits instead, if it may
@@ -46,7 +46,7 @@ pub(super) fn failure_command(
         FailureAction::NoRun(reason) => (Vec::new(), reason),
     };
     let Event { commit, git_ref, payload, .. } = (*delivery.event).clone();
-    Ok(Command::ExpandDelivery {
+    Ok(Command::from(domain::ExpandDelivery {
         delivery: id,
         fence,
         commit,
@@ -58,28 +58,39 @@ pub(super) fn failure_command(
         numbers_from: None,
         merge: None.into(),
         verified: None.into(),
-    })
+    }))
 }
 
 /// Returns the same expansion with a single run instead of all its runs.
 pub(super) fn with_one_run(command: &Command) -> Option<impl FnOnce(NewRun) -> Command + use<>> {
-    let Command::ExpandDelivery { delivery, fence, commit, git_ref, payload, verified, .. } = command else {
-        return None;
-    };
-    let (delivery, fence) = (*delivery, *fence);
-    let (commit, git_ref, payload) = (commit.clone(), git_ref.clone(), payload.clone());
-    let verified = verified.clone();
-    Some(move |run| Command::ExpandDelivery {
+    let Command::ExpandDelivery(domain::ExpandDelivery {
         delivery,
         fence,
         commit,
         git_ref,
         payload,
-        runs: vec![run],
-        reason: String::new(),
-        triggers: None,
-        numbers_from: None,
-        merge: None.into(),
         verified,
+        ..
+    }) = command
+    else {
+        return None;
+    };
+    let (delivery, fence) = (*delivery, *fence);
+    let (commit, git_ref, payload) = (commit.clone(), git_ref.clone(), payload.clone());
+    let verified = verified.clone();
+    Some(move |run| {
+        Command::from(domain::ExpandDelivery {
+            delivery,
+            fence,
+            commit,
+            git_ref,
+            payload,
+            runs: vec![run],
+            reason: String::new(),
+            triggers: None,
+            numbers_from: None,
+            merge: None.into(),
+            verified,
+        })
     })
 }

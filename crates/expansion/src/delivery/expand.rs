@@ -52,7 +52,11 @@ async fn propose_runs(
             Ok(command) => command,
             Err(reason) => return defer(replica, delivery, id, fence, reason).await,
         };
-        let runs = if let Command::ExpandDelivery { runs, .. } = &command { runs.len() } else { 0 };
+        let runs = if let Command::ExpandDelivery(domain::ExpandDelivery { runs, .. }) = &command {
+            runs.len()
+        } else {
+            0
+        };
         let build_fallback = with_one_run(&command);
         match replica.propose(command).await {
             // `AlreadyDone` means that another run has the same numeric id.
@@ -102,7 +106,7 @@ async fn defer(
 ) {
     tracing::warn!(%delivery, reason, "a delivery cannot be expanded now");
     let not_before = now(replica).plus_millis(retry_delay(record.tries).as_millis() as u64);
-    let command = Command::DeferDelivery { delivery, fence, reason, not_before };
+    let command = Command::from(domain::DeferDelivery { delivery, fence, reason, not_before });
     match replica.propose(command).await {
         Ok(Reply::Refused(refusal)) => {
             tracing::warn!(%delivery, %refusal, "the deferral of a delivery was refused")

@@ -74,22 +74,15 @@ mod tests {
         };
         apply(
             1,
-            Command::PutRepo {
-                id: RepoId(1),
-                name: "app".parse()?,
-                clone_url: "https://example.com/x".to_owned(),
-                webhook_secret: Sealed(vec![0].into()),
-                labels: Labels::default(),
-                access: Access::default(),
+            Command::from(domain::PutRepo {
                 approve_forks: true,
-                docker: false.into(),
-                shares_actions: false.into(),
-                public_badges: false.into(),
-                over: None,
-                checks: Default::default(),
-                trust: Default::default(),
-                renamed: false.into(),
-            },
+                ..domain::PutRepo::new(
+                    RepoId(1),
+                    "app".parse()?,
+                    "https://example.com/x".to_owned(),
+                    Sealed(vec![0].into()),
+                )
+            }),
         );
         let pushes = [
             (1, "a", "b"),
@@ -107,14 +100,14 @@ mod tests {
                 commit: commit.to_owned(),
                 ..Event::of(EventKind::Push)
             };
-            let accept = Command::AcceptDelivery {
+            let accept = Command::from(domain::AcceptDelivery {
                 id: DeliveryId::from_parts(Timestamp(at), 1),
                 repo: RepoId(1),
                 key: at.to_string(),
                 digest: [at as u8; 32],
                 event,
                 only_path: String::new(),
-            };
+            });
             assert!(matches!(apply(at, accept), Reply::Delivery { duplicate: false, .. }));
         }
         let found =

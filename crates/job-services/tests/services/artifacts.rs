@@ -134,15 +134,15 @@ async fn new_forms_are_not_stored_during_an_upgrade() {
 fn push_two_jobs(cluster: &Cluster) {
     let (delivery, event) = (DeliveryId(1), push("main"));
     let [key, only_path, commit, git_ref, payload, reason] = Default::default();
-    cluster.apply(Command::AcceptDelivery {
+    cluster.apply(Command::from(domain::AcceptDelivery {
         id: delivery,
         repo: REPO,
         key,
         digest: [0; 32],
         event,
         only_path,
-    });
-    cluster.apply(Command::AssignExpansion { delivery, node: NodeId(1) });
+    }));
+    cluster.apply(Command::from(domain::AssignExpansion { delivery, node: NodeId(1) }));
     let DeliveryState::Expanding { fence, .. } = cluster.state().deliveries.get(&delivery).unwrap().state
     else {
         panic!("not assigned")
@@ -150,7 +150,7 @@ fn push_two_jobs(cluster: &Cluster) {
     let runs =
         vec![NewRun::of(RunId(1), "ci", ["a", "b"].map(NewJob::named).into(), vec![SpecBytes([1].into())])];
     let (triggers, numbers_from) = (None, None);
-    cluster.apply(Command::ExpandDelivery {
+    cluster.apply(Command::from(domain::ExpandDelivery {
         delivery,
         fence,
         commit,
@@ -162,7 +162,7 @@ fn push_two_jobs(cluster: &Cluster) {
         numbers_from,
         merge: None.into(),
         verified: None.into(),
-    });
+    }));
 }
 
 #[tokio::test]
@@ -171,7 +171,9 @@ async fn partial_rerun_has_the_artifacts_of_reused_jobs_after_their_run_is_gone(
     push_two_jobs(&cluster);
     let start = |run, index, node| {
         let job = JobId { run: RunId(run), index };
-        cluster.apply(Command::Place { placements: vec![Placement { job, number: 1, node: NodeId(node) }] });
+        cluster.apply(Command::from(domain::Place {
+            placements: vec![Placement { job, number: 1, node: NodeId(node) }],
+        }));
         let fence = cluster.state().jobs.get(&job).unwrap().fence;
         Client::of(&cluster, node, (AttemptId { job, number: 1 }, fence), push("main"))
     };
@@ -182,7 +184,7 @@ async fn partial_rerun_has_the_artifacts_of_reused_jobs_after_their_run_is_gone(
     }
     let (sender, key) = Default::default();
     cluster.apply(RerunJobs { id: RunId(2), of: RunId(1), scope: RerunScope::Job(1), sender, key });
-    cluster.apply(Command::ForgetRuns { runs: vec![RunId(1)] });
+    cluster.apply(Command::from(domain::ForgetRuns { runs: vec![RunId(1)] }));
     let again = start(2, 1, 2);
     again.upload(json!({ "name": "report" }), &zip(&["new"])).await.is(200, "");
     assert_eq!([again.file("dist", "old").await, again.file("report", "new").await], ["old", "new"]);

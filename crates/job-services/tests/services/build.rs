@@ -122,7 +122,7 @@ async fn small_segments_are_merged_and_evict_only_each_other() {
     let merged = segments(&cluster).remove(16);
     for n in 1..limits::MAX_SEGMENTS {
         let entry = CacheEntry { scope: format!("refs/heads/{n}"), ..merged.clone() };
-        cluster.apply(Command::PutCache { repo: REPO, entry, most_bytes: LIMITS.caches_quota });
+        cluster.apply(Command::from(domain::PutCache { repo: REPO, entry, most_bytes: LIMITS.caches_quota }));
     }
     assert_eq!(segments(&cluster)[0], merged);
     for name in &names {
@@ -143,11 +143,11 @@ async fn merging_neither_hides_newer_objects_nor_brings_back_removed_ones() {
             job.get(&job.object(&name)).await.is(200, "old");
         }
         let (status, content) = if is_removed {
-            cluster.apply(Command::RemoveCaches {
+            cluster.apply(Command::from(domain::RemoveCaches {
                 repo: REPO,
                 scope: String::new(),
                 key_prefix: String::new(),
-            });
+            }));
             (404, "")
         } else {
             build(&cluster, "main", &[("0", "new")]).await;

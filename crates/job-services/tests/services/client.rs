@@ -27,22 +27,12 @@ pub const LIMITS: Limits = Limits {
 /// Two nodes and a repository.
 pub fn cluster() -> Cluster {
     let cluster = Cluster::new(2);
-    cluster.apply(Command::PutRepo {
-        id: REPO,
-        name: "demo".parse().unwrap(),
-        clone_url: "https://forge.example/team/demo.git".to_owned(),
-        webhook_secret: Sealed(Arc::from(&b"sealed"[..])),
-        labels: Labels::default(),
-        access: domain::Access::default(),
-        approve_forks: false,
-        docker: false.into(),
-        shares_actions: false.into(),
-        public_badges: false.into(),
-        over: None,
-        checks: Default::default(),
-        trust: Default::default(),
-        renamed: false.into(),
-    });
+    cluster.apply(Command::from(domain::PutRepo::new(
+        REPO,
+        "demo".parse().unwrap(),
+        "https://forge.example/team/demo.git".to_owned(),
+        Sealed(Arc::from(&b"sealed"[..])),
+    )));
     cluster
 }
 

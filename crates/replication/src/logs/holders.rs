@@ -1,6 +1,6 @@
 //! Decides whom to ask for a log, and in which order.
 
-use domain::{AttemptId, Blob, ClusterState, NodeId, Place};
+use domain::{AttemptId, Blob, ClusterState, CopyLocation, NodeId};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holder {
@@ -26,7 +26,7 @@ impl Holders {
         let Some(attempt) = state.attempts.get(&id) else { return Self::default() };
         let (sealed, open) = (state.logs.get(&id), state.open_logs.get(&id));
         let (first, second) = (attempt.node, open.copied().flatten());
-        let is_live = |node: &NodeId| state.is_live(Place::Node(*node));
+        let is_live = |node: &NodeId| state.is_live(CopyLocation::Node(*node));
         let (is_running, is_removed) = (attempt.outcome.is_none(), !state.nodes.contains(&first));
         let mut nodes: Vec<_> =
             [first].into_iter().chain(second).filter(|node| state.nodes.contains(node)).collect();

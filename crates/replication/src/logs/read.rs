@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use domain::{AttemptId, Place};
+use domain::{AttemptId, CopyLocation};
 use futures::{StreamExt, TryStreamExt, stream};
 use storage::blobs::ByteStream;
 use storage::logs::{Cursor, FrameRef, Outline, Outliner, SealedReader, Selection};
@@ -300,7 +300,7 @@ impl LogReader {
             _ if error.kind() == ErrorKind::NotFound => return,
             Holder::Sealed(_) => error.to_string(),
             Holder::First(node) | Holder::Other(node) => {
-                format!("{}: {error}", self.storage.name(Place::Node(node)))
+                format!("{}: {error}", self.storage.name(CopyLocation::Node(node)))
             }
         };
         if !self.round.failures.iter().any(|known| known.contains(&failure)) {

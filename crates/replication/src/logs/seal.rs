@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use domain::{AddCopies, AttemptId, ClusterState, Place, Replicas, SealLogs, SealedLog};
+use domain::{AddCopies, AttemptId, ClusterState, CopyLocation, Replicas, SealLogs, SealedLog};
 use storage::blobs::blocking;
 use storage::logs::{LogFile, LogStore};
 use tokio::time::{Instant, sleep};
@@ -186,7 +186,7 @@ impl ClusterStorage {
         if is_open && (first == self.parts.node || !state.nodes.contains(&first)) {
             return Some(LogTask::Seal);
         }
-        if is_open && state.is_live(Place::Node(first)) {
+        if is_open && state.is_live(CopyLocation::Node(first)) {
             return None;
         }
         let sealed_as =

@@ -49,7 +49,11 @@ impl Cluster {
 
     pub fn of_first_release(nodes: u64, change: impl Fn(&mut Parts)) -> Self {
         let cluster = Self { dir: tempfile::tempdir().unwrap(), shared: Arc::default() };
-        cluster.apply(Command::InitCluster { cluster: ClusterId(1), token: TokenId(1), token_hash: [1; 32] });
+        cluster.apply(Command::from(domain::InitCluster {
+            cluster: ClusterId(1),
+            token: TokenId(1),
+            token_hash: [1; 32],
+        }));
         (1..=nodes).for_each(|n| cluster.start(n, &change));
         cluster
     }
@@ -113,26 +117,31 @@ impl Cluster {
 
     pub fn lose(&self, n: u64) {
         self.cut_off(n);
-        self.apply(Command::LoseNode { node: NodeId(n), boot: BootId(n) });
+        self.apply(Command::from(domain::LoseNode { node: NodeId(n), boot: BootId(n) }));
     }
 
     pub fn remove(&self, n: u64) {
         self.cut_off(n);
-        self.apply(Command::RemoveMember { node: NodeId(n), name: format!("n{n}").parse().unwrap() });
+        self.apply(Command::from(domain::RemoveMember {
+            node: NodeId(n),
+            name: format!("n{n}").parse().unwrap(),
+        }));
     }
 
     /// Places a new job on a node.
     pub fn place(&self, n: u64) -> (AttemptId, Fence) {
         let job = JobId { run: RunId(u128::from(*self.shared.applied.borrow())), index: 0 };
         let run = NewRun::of(job.run, "ci", vec![NewJob::named("build")], vec![SpecBytes(Arc::from([1]))]);
-        self.apply(Command::SubmitRun {
+        self.apply(Command::from(domain::SubmitRun {
             key: String::new(),
             digest: [0; 32],
             sender: "t".to_owned(),
             run,
             max_open_jobs: 1000,
-        });
-        self.apply(Command::Place { placements: vec![Placement { job, number: 1, node: NodeId(n) }] });
+        }));
+        self.apply(Command::from(domain::Place {
+            placements: vec![Placement { job, number: 1, node: NodeId(n) }],
+        }));
         let attempt = AttemptId { job, number: 1 };
         (attempt, self.state().attempts.get(&attempt).unwrap().fence)
     }

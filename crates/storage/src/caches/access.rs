@@ -270,9 +270,9 @@ mod tests {
         let newest = CacheEntry { node: NodeId(2), ..entry(MAIN, "a-2", 2) };
         let (mut state, push) = (state(&[entry(MAIN, "a-1", 1), newest]), event(EventKind::Push, MAIN, ""));
         assert_eq!(find(&state, &push, &["a-2", "a-"]), found("a-2", true));
-        apply(&mut state, 3, Command::LoseNode { node: NodeId(2), boot: BootId(1) });
+        apply(&mut state, 3, Command::from(domain::LoseNode { node: NodeId(2), boot: BootId(1) }));
         assert_eq!(find(&state, &push, &["a-2", "a-"]), found("a-1", false));
-        apply(&mut state, 4, Command::LoseNode { node: NodeId(1), boot: BootId(1) });
+        apply(&mut state, 4, Command::from(domain::LoseNode { node: NodeId(1), boot: BootId(1) }));
         assert_eq!(find(&state, &push, &["a-2", "a-"]), None);
     }
 

@@ -124,7 +124,8 @@ pub(super) fn compile_uses(
         return Some((Action::Native { what, with, version: version.into() }, late));
     }
     if GITHUB_ONLY_ACTIONS.iter().any(|start| known.to_ascii_lowercase().starts_with(start)) {
-        diags.warn(action.at, "this action works only in runs on GitHub; see docs/move-from-github.md");
+        diags
+            .warn(action.at, "this action works only in runs on GitHub; see docs/guides/move-from-github.md");
     }
     Some((compile_published_action(action, inputs(with), inliner, diags)?, None))
 }

@@ -128,7 +128,7 @@ impl Submitter {
             }
             Self::Links(client) => {
                 let committed = client
-                    .propose(Command::CancelRun { run, force: false })
+                    .propose(domain::CancelRun { run, force: false }.into())
                     .await
                     .map_err(|e| Failure::Problem(e.into()))?;
                 committed.accepted().map(drop).map_err(|refusal| Failure::Problem(refusal.into()))
@@ -148,13 +148,13 @@ impl Submitter {
 
 async fn submit_over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
     let run = NewRun { id: RunId::from_parts(api::now(), rand::random()), ..(*keyed.run).clone() };
-    let command = Command::SubmitRun {
+    let command = Command::from(domain::SubmitRun {
         digest: Sha256::digest(&keyed.body).into(),
         key: keyed.key.clone(),
         sender: "bench".to_owned(),
         run,
         max_open_jobs: MAX_OPEN_JOBS,
-    };
+    });
     let refused =
         |description: String, outcome_unknown, wait| SubmitError { description, outcome_unknown, wait };
     match client.propose(command).await {

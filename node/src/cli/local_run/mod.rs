@@ -276,14 +276,14 @@ async fn deliver(
     let (repo, _) = known.ok_or_else(|| not_created("its repository is unknown".to_owned()))?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let id = DeliveryId::from_parts(Timestamp(now.as_millis() as u64), rand::random());
-    let command = Command::AcceptDelivery {
+    let command = Command::from(domain::AcceptDelivery {
         id,
         repo: *repo,
         key: String::new(),
         digest: Sha256::digest(id.to_string()).into(),
         event,
         only_path: workflow.to_owned(),
-    };
+    });
     match node.store.propose(command).await.map_err(|error| not_created(error.to_string()))?.reply {
         Reply::Delivery { id, .. } => Ok(id),
         Reply::Refused(refusal) => Err(not_created(refusal.to_string())),

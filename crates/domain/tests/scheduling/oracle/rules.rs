@@ -1,4 +1,4 @@
-//! The rules of docs/queue.md, written a second time for the nodes, jobs and policies that are drawn.
+//! The rules of docs/reference/queue.md, written a second time for the nodes, jobs and policies that are drawn.
 
 use std::array;
 

@@ -51,24 +51,17 @@ impl Cluster {
             capacity: Capacity { resources: Resources { cpu_millis: 9000, memory_mib: 9000 }, slots: 99 },
             version: String::new(),
         }));
-        cluster.done(Command::PutRepo {
-            id: REPO,
-            name: "o/r".parse().expect("a good name"),
-            clone_url: "https://example.com/o/r".to_owned(),
-            webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
-            labels: Default::default(),
-            access: Access::default(),
-            approve_forks: false,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        });
+        cluster.done(
+            domain::PutRepo::new(
+                REPO,
+                "o/r".parse().expect("a good name"),
+                "https://example.com/o/r".to_owned(),
+                Sealed(Arc::from(&b"a sealed secret"[..])),
+            )
+            .into(),
+        );
         let (repo, name, value) = (REPO, "V".to_owned(), "of the repository".to_owned());
-        cluster.done(Command::PutVariable { repo, name, value });
+        cluster.done(domain::PutVariable { repo, name, value }.into());
         let git_ref = "refs/heads/main".to_owned();
         let event = Event { git_ref: git_ref.clone(), ..Event::of(EventKind::Push) };
         let (facts, changed) = (Facts::default(), || None);
@@ -80,21 +73,26 @@ impl Cluster {
         assert_eq!(runs[0].error, None);
         cluster.run = runs[0].id;
         let (delivery, key, only_path) = (DeliveryId(1), "k".to_owned(), String::new());
-        cluster.done(Command::AcceptDelivery { id: delivery, repo, key, digest: [1; 32], event, only_path });
-        cluster.done(Command::AssignExpansion { delivery, node: NODE });
-        cluster.done(Command::ExpandDelivery {
-            delivery,
-            fence: Fence(cluster.index),
-            commit: "c".repeat(40),
-            git_ref,
-            payload: String::new(),
-            runs,
-            reason: String::new(),
-            triggers: None,
-            numbers_from: None,
-            merge: None.into(),
-            verified: None.into(),
-        });
+        cluster.done(
+            domain::AcceptDelivery { id: delivery, repo, key, digest: [1; 32], event, only_path }.into(),
+        );
+        cluster.done(domain::AssignExpansion { delivery, node: NODE }.into());
+        cluster.done(
+            domain::ExpandDelivery {
+                delivery,
+                fence: Fence(cluster.index),
+                commit: "c".repeat(40),
+                git_ref,
+                payload: String::new(),
+                runs,
+                reason: String::new(),
+                triggers: None,
+                numbers_from: None,
+                merge: None.into(),
+                verified: None.into(),
+            }
+            .into(),
+        );
         cluster
     }
 
@@ -105,7 +103,7 @@ impl Cluster {
 
     fn finish(&mut self, key: &str, outcome: Outcome, told: &[(&str, &str)]) {
         let job = self.job(key);
-        self.done(Command::Place { placements: vec![Placement { job, number: 1, node: NODE }] });
+        self.done(domain::Place { placements: vec![Placement { job, number: 1, node: NODE }] }.into());
         let fence = self.state.jobs.get(&job).expect("it is there").fence;
         let mut what = Progress::finished(outcome, "");
         if let Progress::Finished { outputs, .. } = &mut what {
