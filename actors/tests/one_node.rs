@@ -17,8 +17,8 @@ use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
 use attempt::work::AttemptResult;
 use domain::{
-    Access, Artifact, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind,
-    Fence, JobId, JobState, Labels, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
+    Artifact, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind, Fence,
+    JobId, JobState, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
 };
 use git::Mirrors;
 use storage::blobs::Blobs;

@@ -12,8 +12,8 @@ use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
 use domain::{
     Access, AttemptId, BootId, Capacity, CloneAs, Command, DeliveryId, DeliveryState, Event, EventKind,
-    JobId, Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome, Reply, RepoId, Resources, RunId, Sealed,
-    SpecBytes, StatusApi,
+    JobId, NewJob, NewRun, NodeFacts, NodeId, Outcome, Reply, RepoId, Resources, RunId, Sealed, SpecBytes,
+    StatusApi,
 };
 use fixtures::{FakeForge, Told, Trouble};
 use git::Mirrors;

@@ -24,8 +24,8 @@ use attempt::{Containers, Options};
 use containers::init_binary;
 use containers::{DockerExecutor, Executor, FakeExecutor};
 use domain::{
-    Access, AttemptId, BootId, Capacity, ClusterState, Command, DeliveryId, DeliveryState, Event, EventKind,
-    JobId, Labels, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
+    AttemptId, BootId, Capacity, ClusterState, Command, DeliveryId, DeliveryState, Event, EventKind, JobId,
+    NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
 };
 use expansion::published::Rules;
 use fixtures::{GitServer, git};

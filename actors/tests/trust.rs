@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use containers::beside::Volume;
 use domain::{
-    Access, Blob, BootId, CacheMode, Capacity, ClusterState, Command, Entry, Event, EventKind, Labels, Merge,
+    Blob, BootId, CacheMode, Capacity, ClusterState, Command, Entry, Event, EventKind, Labels, Merge,
     NodeFacts, NodeId, Release, Reply, RepoId, Resource, Sealed, Timestamp, TrustLevel, TrustSettings,
     Verified,
 };

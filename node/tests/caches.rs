@@ -1,6 +1,6 @@
 //! Lists and removes caches of a repository over the API and the command line.
 
-use domain::{CacheEntry, Command, Reply, RepoName, Timestamp};
+use domain::{CacheEntry, Reply, RepoName, Timestamp};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 

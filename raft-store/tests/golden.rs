@@ -12,8 +12,7 @@ use domain::*;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// The name of a variant. The match is exhaustive, so a new variant does not compile until it is named here.
-/// It must also get a sample below.
+/// The name of a sample. Each kind of report has its own.
 fn command_name(command: &Command) -> &'static str {
     match command {
         Command::Report(report) => match report.what {
@@ -27,7 +26,7 @@ fn command_name(command: &Command) -> &'static str {
     }
 }
 
-/// The number of names above.
+/// The number of these names. A new command needs a sample below.
 const COMMANDS: usize = 79;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
@@ -316,7 +315,8 @@ fn commands_of_output() -> Vec<Command> {
     let (attempt, fence, node) = (AttemptId { job: JOB, number: 1 }, Fence(2), NodeId(3));
     let blob = Blob { digest: [4; 32], size: 5 };
     let log = Some(SealedLog { blob, frame_bytes: 6 });
-    let copies = vec![(blob.digest, Place::Node(node)), (blob.digest, Place::Bucket)];
+    let copies =
+        vec![(blob.digest, domain::CopyLocation::Node(node)), (blob.digest, domain::CopyLocation::Bucket)];
     let report =
         Box::new(AttemptReport { attempt, fence, node, what: Progress::finished(Outcome::Failed, "r") });
     let pack = Box::new(Pack { manifest: blob, data: Blob { size: 7, ..blob }, files: 8, bytes: 9 });
@@ -455,7 +455,7 @@ fn reply_name(reply: &Reply) -> &'static str {
     }
 }
 
-/// The number of names above.
+/// The number of these names. A new command needs a sample below.
 const REPLIES: usize = 16;
 
 fn replies() -> Vec<Reply> {

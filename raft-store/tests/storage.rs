@@ -268,7 +268,7 @@ async fn no_byte_of_a_snapshot_can_change_unnoticed() -> Result {
 /// comparing hashes alone is not enough, because an empty table does not change the hash.
 #[tokio::test]
 async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
-    use domain::{Command as C, JobId, NewJob, NewRun, RepoId, Retry, RunId, SpecBytes};
+    use domain::{JobId, NewJob, NewRun, RepoId, Retry, RunId, SpecBytes};
     let dir = tempfile::tempdir()?;
     let mut machine = StateMachine::open(disk(), &dir.path().join("a"))?;
     let (repo, node) = (RepoId(1), domain::NodeId(1));
@@ -282,7 +282,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
     let run = NewRun::of(RunId(7), "ci", jobs, vec![SpecBytes(Arc::from([1u8]))]);
     let job = JobId { run: RunId(7), index: 0 };
     let commands = vec![
-        C::RegisterNode(domain::NodeFacts {
+        Command::RegisterNode(domain::NodeFacts {
             node,
             name: "n1".parse()?,
             boot: domain::BootId(1),
@@ -295,41 +295,34 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             },
             version: text("0.1.0"),
         }),
-        C::PutRepo {
-            id: repo,
-            name: "o/r".parse()?,
-            clone_url: text("https://example.com/o/r"),
-            webhook_secret: domain::Sealed(Arc::from(&b"sealed"[..])),
-            labels: Default::default(),
-            access: Default::default(),
+        Command::from(domain::PutRepo {
             approve_forks: true,
-            docker: false.into(),
-            shares_actions: false.into(),
-            public_badges: false.into(),
-            over: None,
-            checks: Default::default(),
-            trust: Default::default(),
-            renamed: false.into(),
-        },
-        C::PutVariable { repo, name: text("TEAM"), value: text("blue") },
-        C::PutEnvironment {
+            ..domain::PutRepo::new(
+                repo,
+                "o/r".parse()?,
+                text("https://example.com/o/r"),
+                domain::Sealed(Arc::from(&b"sealed"[..])),
+            )
+        }),
+        Command::from(domain::PutVariable { repo, name: text("TEAM"), value: text("blue") }),
+        Command::from(domain::PutEnvironment {
             repo,
             name: text("Live"),
             approval: true,
             prevent_self_review: None.into(),
             refs: None.into(),
             wait_seconds: None.into(),
-        },
-        C::AcceptDelivery {
+        }),
+        Command::from(domain::AcceptDelivery {
             id: delivery,
             repo,
             key: text("k"),
             digest: [1; 32],
             event: domain::Event::of(domain::EventKind::Push),
             only_path: String::new(),
-        },
-        C::AssignExpansion { delivery, node },
-        C::ExpandDelivery {
+        }),
+        Command::from(domain::AssignExpansion { delivery, node }),
+        Command::from(domain::ExpandDelivery {
             delivery,
             fence: domain::Fence(6),
             commit: text("c"),
@@ -341,9 +334,9 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
-        },
-        C::Place { placements: vec![domain::Placement { job, number: 1, node }] },
-        C::Report(domain::AttemptReport {
+        }),
+        Command::from(domain::Place { placements: vec![domain::Placement { job, number: 1, node }] }),
+        Command::Report(domain::AttemptReport {
             attempt: domain::AttemptId { job, number: 1 },
             fence: domain::Fence(8),
             node,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use domain::{ClusterState, Command, JobId, Reply, RepoId, Verdict};
+use domain::{ClusterState, JobId, Reply, RepoId, Verdict};
 use expansion::contexts::needs::{self, Needs};
 use expansion::contexts::{self};
 use expansion::isolation;

@@ -11,9 +11,9 @@ use attempt::{Containers, Options};
 use containers::init_binary;
 use containers::{DockerExecutor, Executor, FakeExecutor, Found};
 use domain::{
-    Access, Action, AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, DeliveryState, Event,
-    EventKind, Fence, JobId, JobSpec, Labels, Native, NewJob, NewRun, NodeFacts, NodeId, Placement, Progress,
-    RepoId, Resources, RunId, Sealed, SpecBytes, StepSpec,
+    Action, AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind,
+    Fence, JobId, JobSpec, Labels, Native, NewJob, NewRun, NodeFacts, NodeId, Placement, Progress, RepoId,
+    Resources, RunId, Sealed, SpecBytes, StepSpec,
 };
 use futures::StreamExt;
 use git::Mirrors;

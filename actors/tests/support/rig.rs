@@ -10,7 +10,7 @@ use attempt::{Containers, DeviceKind, Options};
 use containers::init_binary;
 use containers::{ContainerId, Device, DockerExecutor, Executor, FakeExecutor, FoundState};
 use domain::{
-    Access, Action, AnnounceTraits, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event,
+    Action, AnnounceTraits, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event,
     EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeFacts, NodeId, NodeTraits, Outcome,
     Placement, RepoId, Requirements, Resources, RunId, Sealed, SpecBytes, StepSpec,
 };

@@ -14,6 +14,7 @@ pub enum Error {
 
 /// Parses a duration such as `45s`, `1h30m` or `1h 30m`. A number without a unit means seconds.
 pub fn parse(text: &str) -> Result<Duration, Error> {
+    let text = text.strip_prefix('+').unwrap_or(text);
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().map(Duration::from_secs).map_err(|_| Error::TooLong);
     }
@@ -57,7 +58,7 @@ mod tests {
     #[test]
     fn durations_have_no_unit_or_several() {
         for (text, seconds) in
-            [("0", 0), ("90", 90), ("45s", 45), ("1h30m", 5400), ("1h 30m", 5400), ("7d", 604_800)]
+            [("0", 0), ("90", 90), ("+45s", 45), ("1h30m", 5400), ("1h 30m", 5400), ("7d", 604_800)]
         {
             assert_eq!(parse_seconds::<u32>(text), Ok(seconds), "{text}");
         }
@@ -65,7 +66,7 @@ mod tests {
 
     #[test]
     fn bad_duration_is_refused_with_its_cause() {
-        for text in ["", "m", "-1", "+1", "1x", "1h30", "5M"] {
+        for text in ["", "m", "-1", "1x", "1h30", "5M"] {
             assert_eq!(parse(text), Err(Error::Syntax), "{text}");
         }
         assert_eq!(parse_seconds::<u32>("500ms"), Err(Error::Fraction));

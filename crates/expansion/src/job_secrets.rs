@@ -151,7 +151,7 @@ fn repository_secrets(id: RepoId, repo: &Repo) -> impl Iterator<Item = Kept<'_>>
 mod tests {
     use std::fs;
 
-    use domain::{Access, Command, Entry, EventKind, Labels, Reply, Sealed, Timestamp};
+    use domain::{Command, Entry, EventKind, Reply, Sealed, Timestamp};
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{AttemptId, Blob, CacheEntry, ClusterState, Command, Fence};
+use domain::{AttemptId, Blob, CacheEntry, ClusterState, Fence};
 use replication::ClusterStorage;
 use storage::blobs::{Blobs, blocking};
 use storage::caches::CacheAccess;

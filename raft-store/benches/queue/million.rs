@@ -4,9 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use domain::{
-    Access, Added, AttemptId, Command, DeliveryId, Event, EventKind, Fence, Labels, NodeId, RepoId, Sealed,
-};
+use domain::{AttemptId, Command, DeliveryId, Event, EventKind, Fence, NodeId, RepoId, Sealed};
 use futures::{StreamExt, TryStreamExt, stream};
 use raft_store::Store;
 use tokio::task::JoinSet;

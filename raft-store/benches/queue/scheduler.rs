@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use domain::{Command, Fence, NodeId, Placement, Planner, Reply};
+use domain::{Fence, NodeId, Placement, Planner, Reply};
 use raft_store::Store;
 
 use crate::{Result, jobs};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use domain::{
-    Access, AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, Condition, Fence, JobId,
-    Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome, Placement, Progress, Reply, RepoId, Resources, RunId,
-    Sealed, SpecBytes, Timestamp,
+    AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, Condition, Fence, JobId, Labels,
+    NewJob, NewRun, NodeFacts, NodeId, Outcome, Placement, Progress, Reply, RepoId, Resources, RunId, Sealed,
+    SpecBytes, Timestamp,
 };
 use raft_store::{Committed, ProposeError, Store};
 

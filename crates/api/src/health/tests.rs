@@ -6,8 +6,8 @@ use actors::checkup::Checkup;
 use actors::fitness::Obstacle;
 use actors::keys::{may_seal, missing_key};
 use domain::{
-    Access, BootId, Capacity, ClusterId, ClusterState, Command, DeliveryId, Entry, Event, EventKind, KeyId,
-    Labels, NodeFacts, NodeId, Reply, RepoId, ReportStatus, Resources, Sealed, Timestamp,
+    BootId, Capacity, ClusterId, ClusterState, Command, DeliveryId, Entry, Event, EventKind, KeyId, Labels,
+    NodeFacts, NodeId, Reply, RepoId, ReportStatus, Resources, Sealed, Timestamp,
 };
 
 use super::verdict::{Facts, MemberFacts, Verdict};

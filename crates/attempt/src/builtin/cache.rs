@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Blob, CacheEntry, Command, Native, RepoId};
+use domain::{Blob, CacheEntry, Native, RepoId};
 use expansion::contexts;
 use expansion::traced::{blocking, spawn_blocking};
 use serde::{Deserialize, Serialize};

@@ -45,7 +45,7 @@ impl Registries {
             action: "read the password of a registry",
             why: format!("{}: {error}", password_file.display()),
         })?;
-        let password = password.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
+        let password = common::text::trim_secret(&password).to_owned();
         Ok(Some(DockerCredentials {
             username: Some(user.clone()),
             password: Some(password),

@@ -58,9 +58,7 @@ pub(super) fn possibly_newer_commits<'a>(
 
 #[cfg(test)]
 mod tests {
-    use domain::{
-        Access, Command, DeliveryId, Entry, Event, Labels, Release, Reply, RepoId, Sealed, Timestamp,
-    };
+    use domain::{Command, DeliveryId, Entry, Event, Release, Reply, RepoId, Sealed, Timestamp};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use domain::{AttemptId, Command, Event, EventKind, Fence, Labels, RepoId, Sealed};
+use domain::{AttemptId, Command, Event, EventKind, Fence, RepoId, Sealed};
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
 use job_services::{Access, Job, Limits, Server};

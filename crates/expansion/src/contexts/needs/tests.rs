@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::{
-    Access, AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, Entry, Event, EventKind, Fence,
+    AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, Entry, Event, EventKind, Fence,
     NodeFacts, NodeId, Placement, Progress, Reply, Resources, RunId, Sealed, Timestamp,
 };
 use workflow::Occasion;
