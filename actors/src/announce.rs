@@ -27,7 +27,7 @@ pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn 
             ("settings", has_settings, AnnounceSettings { node, values: Arc::clone(&settings) }.into()),
         ];
         for (what, is_known, command) in announcements {
-            if !is_known && state.nodes.contains(&node) && state.knows(&command).is_ok() {
+            if !is_known && state.nodes.contains(&node) && state.check_release(&command).is_ok() {
                 announce(replica, what, command).await;
             }
         }

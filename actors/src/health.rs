@@ -17,7 +17,7 @@ use expansion::clock;
 
 /// A child's status. Restarts are counted within its supervisor's window.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum ActorStatus {
     Running {
         restarts: usize,
         /// More than half of the allowed restarts are used. The child runs now but is unreliable.
@@ -77,7 +77,7 @@ pub struct Actor {
     pub name: &'static str,
     /// The type of the actor.
     pub kind: &'static str,
-    pub standing: Standing,
+    pub status: ActorStatus,
     /// When it last started or ended.
     pub since: Timestamp,
     /// Restarts since this node started.
@@ -123,11 +123,11 @@ struct Inner {
 
 /// Where supervisors report their children's status. Clones share it. Names are unique within a node.
 #[derive(Clone, Default)]
-pub struct Board(Arc<Mutex<Inner>>);
+pub struct StatusBoard(Arc<Mutex<Inner>>);
 
-impl fmt::Debug for Board {
+impl fmt::Debug for StatusBoard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.standings()).finish()
+        f.debug_map().entries(self.statuses()).finish()
     }
 }
 
@@ -137,7 +137,7 @@ pub(crate) struct RestartLimit {
     pub(crate) window: Duration,
 }
 
-impl Board {
+impl StatusBoard {
     fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -188,7 +188,7 @@ impl Board {
 
     /// All children's status.
     #[must_use]
-    pub fn standings(&self) -> Vec<(&'static str, Standing)> {
+    pub fn statuses(&self) -> Vec<(&'static str, ActorStatus)> {
         let now = Instant::now();
         self.lock().children.iter().map(|(name, record)| (*name, record.status(now))).collect()
     }
@@ -199,7 +199,7 @@ impl Board {
         let actor = |record: &ChildRecord| Actor {
             name: record.info.name,
             kind: record.info.kind,
-            standing: record.status(now),
+            status: record.status(now),
             since: record.since,
             restarts: record.total_restarts,
             waiting: record.info.backlog.as_ref().map(Backlog::count),
@@ -210,7 +210,7 @@ impl Board {
     /// The most serious problem. None while all children run and none has used more than half of its allowed
     /// restarts.
     #[must_use]
-    pub fn trouble(&self) -> Option<ActorProblem> {
+    pub fn worst_problem(&self) -> Option<ActorProblem> {
         self.problem_at(Instant::now())
     }
 
@@ -242,12 +242,12 @@ impl ChildRecord {
         restarts > self.max_restarts / 2
     }
 
-    fn status(&self, now: Instant) -> Standing {
+    fn status(&self, now: Instant) -> ActorStatus {
         let (restarts, last) = (self.recent_restarts(now), self.last_failure.clone());
         match (self.up, self.given_up) {
-            (true, _) => Standing::Running { restarts, storm: self.is_storm(restarts), last },
-            (false, false) => Standing::Restarting { restarts, last },
-            (false, true) => Standing::GivenUp { last },
+            (true, _) => ActorStatus::Running { restarts, storm: self.is_storm(restarts), last },
+            (false, false) => ActorStatus::Restarting { restarts, last },
+            (false, true) => ActorStatus::GivenUp { last },
         }
     }
 
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn trouble_names_down_children_first_and_ends_with_the_window() {
-        let (board, now) = (Board::default(), Instant::now());
+        let (board, now) = (StatusBoard::default(), Instant::now());
         let [a, b] = ["a", "b"].map(|name| ChildInfo { name, kind: "Task", backlog: None });
         for child in [&a, &b] {
             board.record_started(child, LIMIT);

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{ClusterState, KeyId, NodeId};
-use secrets::{Purpose, sealed_with};
+use secrets::{Purpose, sealing_key_id};
 
-use expansion::job_secrets::kept;
+use expansion::job_secrets::stored_secrets;
 
 /// The keys of each member that has any.
 struct KeyHolders<'a>(Vec<&'a [KeyId]>);
@@ -52,8 +52,8 @@ pub fn missing_key(state: &ClusterState, node: NodeId, own: &[KeyId]) -> Option<
         !own.is_empty() || matches!(purpose, Purpose::Jobs(_) | Purpose::Environment(..) | Purpose::Fetching)
     };
     let mut secrets = BTreeMap::<KeyId, usize>::new();
-    for one in kept(state).filter(|one| is_needed(one.purpose)) {
-        if let Some(key) = sealed_with(&one.sealed.0).filter(|key| held.contains(key)) {
+    for one in stored_secrets(state).filter(|one| is_needed(one.purpose)) {
+        if let Some(key) = sealing_key_id(&one.sealed.0).filter(|key| held.contains(key)) {
             *secrets.entry(key).or_default() += 1;
         }
     }
@@ -89,5 +89,8 @@ pub fn stranded_secrets(state: &ClusterState) -> BTreeSet<&str> {
         *holders.entry(*key).or_default() += 1;
     }
     let is_rare = |key: KeyId| holders.get(&key).copied().unwrap_or(0) * 2 < state.secret_keys.len();
-    kept(state).filter(|one| sealed_with(&one.sealed.0).is_some_and(is_rare)).map(|one| one.name).collect()
+    stored_secrets(state)
+        .filter(|one| sealing_key_id(&one.sealed.0).is_some_and(is_rare))
+        .map(|one| one.name)
+        .collect()
 }

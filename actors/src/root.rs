@@ -1,6 +1,6 @@
 //! Starts a node's actors: gateway, queue and runners under one supervisor.
 //!
-//! Everything it needs arrives in [`Parts`].
+//! Everything it needs arrives in [`ActorDependencies`].
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -13,11 +13,11 @@ use replication::ClusterStorage;
 use tokio::task::JoinHandle;
 
 use crate::checkup::Checkup;
-use crate::gateway::{self, Gateway, Handler, Outcome, Request, Wire};
-use crate::health::Board;
+use crate::gateway::{self, Gateway, Handler, Outcome, PeerLinks, Request};
+use crate::health::StatusBoard;
 use crate::queue::{self, HeartbeatReceiver};
 use crate::replica::{ProposeError, SharedReplica};
-use crate::runner::{self, Runners, Sources};
+use crate::runner::{self, Runners, WorkflowSources};
 use crate::supervisor::{Child, Message, Policy, Supervisor};
 use attempt::work::Work;
 
@@ -28,12 +28,12 @@ const LEAVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Builds this node's health report. Set once the node runs.
 type CheckupProvider = Arc<OnceLock<Box<dyn Fn() -> Checkup + Send + Sync>>>;
 
-pub struct Parts {
+pub struct ActorDependencies {
     pub replica: SharedReplica,
     pub work: Arc<dyn Work>,
-    pub sources: Sources,
+    pub sources: WorkflowSources,
     /// Links to other nodes. None for a node that runs alone.
-    pub wire: Option<Wire>,
+    pub wire: Option<PeerLinks>,
     /// Serves logs and artifacts to other nodes ([`crate::bulk::child`]). None for a node that runs alone.
     pub bulk: Option<Child>,
     pub gateway: gateway::Options,
@@ -42,7 +42,7 @@ pub struct Parts {
     pub policy: Policy,
 }
 
-impl std::fmt::Debug for Parts {
+impl std::fmt::Debug for ActorDependencies {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Parts").field("runner", &self.runner).finish_non_exhaustive()
     }
@@ -58,7 +58,7 @@ pub struct Handle {
     gateway: Gateway,
     runners: Runners,
     heartbeats: HeartbeatReceiver,
-    board: Board,
+    board: StatusBoard,
     checkups: CheckupProvider,
 }
 
@@ -86,8 +86,8 @@ pub enum LeaveError {
 ///
 /// # Errors
 /// [`StartError`] when a child fails to start and its restart cannot be scheduled.
-pub async fn start(parts: Parts) -> Result<Handle, StartError> {
-    let Parts { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
+pub async fn start(parts: ActorDependencies) -> Result<Handle, StartError> {
+    let ActorDependencies { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
     let (node, boot, handle_replica) = (runner.facts.node, runner.facts.boot, Arc::clone(&replica));
     let storage = runner.storage.clone();
     let blobs = storage.parts().blobs.clone();
@@ -139,8 +139,8 @@ fn replication_tasks(storage: ClusterStorage) -> [Child; 2] {
         })
     };
     [
-        keeper("blob keeper", |storage| Box::pin(storage.keep_blobs())),
-        keeper("log keeper", |storage| Box::pin(storage.keep_logs())),
+        keeper("blob keeper", |storage| Box::pin(storage.maintain_blobs())),
+        keeper("log keeper", |storage| Box::pin(storage.maintain_logs())),
     ]
 }
 
@@ -202,7 +202,7 @@ impl Handle {
         async move {
             // Use the cluster's time, so that every node that applies this sees the deadline as already past.
             let until = requeue.then(|| replica.state().now);
-            let drain = Command::from(domain::SetDrain { node, drain: true, until, life });
+            let drain = Command::from(domain::SetDrain { node, drain: true, until, boot: life });
             for left in (0..MAX_LEAVE_TRIES).rev() {
                 match replica.propose(drain.clone()).await {
                     Ok(Reply::Refused(refusal)) => return Err(refusal.into()),
@@ -227,7 +227,7 @@ impl Handle {
 
     /// The status of this node's actors.
     #[must_use]
-    pub fn board(&self) -> &Board {
+    pub fn board(&self) -> &StatusBoard {
         &self.board
     }
 

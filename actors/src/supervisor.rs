@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::health::{Board, ChildInfo, RestartLimit};
+use crate::health::{ChildInfo, RestartLimit, StatusBoard};
 use crate::mailbox::Backlog;
 
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub struct Policy {
     /// half is added.
     pub jitter: Arc<dyn Fn() -> f64 + Send + Sync>,
     /// Where supervisors report their children's status.
-    pub board: Board,
+    pub board: StatusBoard,
 }
 
 impl Policy {
@@ -55,7 +55,7 @@ impl Default for Policy {
             restarts: 10,
             window: Duration::from_secs(60),
             jitter: Arc::new(rand::random::<f64>),
-            board: Board::default(),
+            board: StatusBoard::default(),
         }
     }
 }

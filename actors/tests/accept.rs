@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use actors::replica::Replica;
-use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found};
+use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, ListedContainer};
 use domain::{Command, JobState, Outcome, Reply, Requirements};
 use futures::future::BoxFuture;
 
@@ -64,8 +64,8 @@ async fn attempt_starts_only_if_it_can_have_its_devices() {
 struct Lacking(FakeExecutor, fn() -> Error, AtomicU32);
 
 impl Executor for Lacking {
-    fn seen(&self, directory: &Path, inside: &str) -> PathBuf {
-        self.0.seen(directory, inside)
+    fn path_in_job(&self, directory: &Path, inside: &str) -> PathBuf {
+        self.0.path_in_job(directory, inside)
     }
     fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>> {
         self.2.fetch_add(1, Ordering::Relaxed);
@@ -95,7 +95,7 @@ impl Executor for Lacking {
     fn forget_slots(&self, _: u16) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(std::future::ready(Ok(())))
     }
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>> {
         self.0.list()
     }
 }

@@ -8,13 +8,13 @@ use std::time::Duration;
 use actors::gateway::{self, Answer, Rejection};
 use actors::queue;
 use actors::replica::{Leadership, ProposeError, Replica};
-use actors::root::{self, Handle, Parts};
-use actors::runner::{self, Sources};
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::{self, WorkflowSources};
 use actors::supervisor::Policy;
 use attempt::work::{AttemptProgress, AttemptResult, Survivor, SurvivorsError, Task, Work};
 use domain::{
-    AttemptId, BootId, Capacity, ClusterState, Command, Effect, Fence, JobId, JobState, LogIndex, NodeFacts,
-    NodeId, Outcome, Reply, Resources, StepResult, Timestamp,
+    AttemptId, BootId, Capacity, ClusterState, Command, Effect, Fence, JobId, JobState, LogIndex, NodeId,
+    NodeRegistration, Outcome, Reply, Resources, StepResult, Timestamp,
 };
 use futures::future::BoxFuture;
 use git::Mirrors;
@@ -27,8 +27,8 @@ const ME: NodeId = NodeId(7);
 const SILENT: NodeId = NodeId(8);
 const TALKS: NodeId = NodeId(9);
 
-fn facts(node: NodeId, label: &str) -> NodeFacts {
-    NodeFacts {
+fn facts(node: NodeId, label: &str) -> NodeRegistration {
+    NodeRegistration {
         node,
         name: format!("n{node}").parse().unwrap(),
         boot: BootId(1),
@@ -85,13 +85,13 @@ impl Work for MuteWork {
     }
 }
 
-fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> Parts {
+fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> ActorDependencies {
     let facts = facts(ME, "mine");
     let (name, boot) = (facts.name.clone(), facts.boot);
-    Parts {
+    ActorDependencies {
         replica: Arc::clone(&replica),
         work: Arc::new(MuteWork(Arc::clone(mute))),
-        sources: Sources::new(
+        sources: WorkflowSources::new(
             Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
             Arc::default(),
             Default::default(),

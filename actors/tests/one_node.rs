@@ -11,14 +11,14 @@ use std::time::{Duration, SystemTime};
 
 use actors::replica::Replica;
 use actors::replica::{Leadership, NodeAddress};
-use actors::root::{self, Handle, Parts};
-use actors::runner::{Sources, reaper};
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::{WorkflowSources, reaper};
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
 use attempt::work::AttemptResult;
 use domain::{
     Artifact, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind, Fence,
-    JobId, JobState, NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
+    JobId, JobState, NodeId, NodeRegistration, Outcome, RepoId, Resources, RunId, Sealed,
 };
 use git::Mirrors;
 use storage::blobs::Blobs;
@@ -29,10 +29,10 @@ use crate::support::{Bench, BenchWork, OneCopy, submit};
 
 const ME: NodeId = NodeId(7);
 
-fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Parts {
+fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> ActorDependencies {
     let name: domain::NodeName = "n1".parse().unwrap();
     let boot = BootId(boot);
-    let facts = NodeFacts {
+    let facts = NodeRegistration {
         node: ME,
         name: name.clone(),
         boot,
@@ -42,10 +42,10 @@ fn parts(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path, boot: u64) -> Part
         capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 2 },
         version: "test".to_owned(),
     };
-    Parts {
+    ActorDependencies {
         replica: Arc::clone(copy) as _,
         work: Arc::new(BenchWork(Arc::clone(bench))),
-        sources: Sources::new(
+        sources: WorkflowSources::new(
             Mirrors::new(dir.join("mirrors"), Duration::from_secs(5)),
             Arc::default(),
             Default::default(),
@@ -124,8 +124,11 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
     };
     parts.runner.storage = add(ME, dir.path());
     (parts.runner.facts.version, parts.runner.facts.capacity.slots) = ("0.2.0".to_owned(), 1);
-    let other =
-        NodeFacts { node: NodeId(ME.0 + 1), name: "n2".parse().unwrap(), ..parts.runner.facts.clone() };
+    let other = NodeRegistration {
+        node: NodeId(ME.0 + 1),
+        name: "n2".parse().unwrap(),
+        ..parts.runner.facts.clone()
+    };
     copy.apply(Command::RegisterNode(other.clone()));
     copy.apply(domain::RaiseRelease { to: domain::Release::SECOND }.into());
     let domain::Blob { size, digest } = parts.runner.storage.parts().blobs.put(&b"kept"[..]).unwrap();
@@ -139,7 +142,7 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
     assert_eq!(copy.state().jobs.get(&job).unwrap().state, JobState::Running);
     add(other.node, &dir.path().join("other"));
     until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
-    assert_eq!(copy.state().places(&digest).len(), 2);
+    assert_eq!(copy.state().copy_locations(&digest).len(), 2);
     node.shutdown().await;
 }
 
@@ -377,7 +380,7 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
         before: String::new(),
         sender: "t".to_owned(),
         title: String::new(),
-        ..Event::of(EventKind::Push)
+        ..Event::new(EventKind::Push)
     };
     let only_path = String::new();
     copy.apply(Command::from(domain::AcceptDelivery {
@@ -427,14 +430,14 @@ async fn attempt_ended_by_the_drain_deadline_is_queued_again_and_not_counted_as_
     let until = Some(copy.until("", |_| true).await.now);
     // Cancel one job and drain the node at once. The cancelled job must end as cancelled.
     copy.apply(Command::from(domain::CancelRun { run: cancelled.run, force: false }));
-    copy.apply(Command::from(domain::SetDrain { node: ME, drain: true, until, life: None }));
+    copy.apply(Command::from(domain::SetDrain { node: ME, drain: true, until, boot: None }));
     until_state(&copy, job, JobState::Queued).await;
     until_state(&copy, cancelled, JobState::Finished(Outcome::Cancelled)).await;
     let state = copy.until("", |_| true).await;
     let (record, attempt) = (state.jobs.get(&job).unwrap(), state.attempts.get(&first(job)).unwrap());
     assert_eq!((record.losses, &*attempt.reason), (0, "its node drains"));
     assert_eq!(attempt.outcome, Some(Outcome::Lost));
-    copy.apply(Command::from(domain::SetDrain { node: ME, drain: false, until: None, life: None }));
+    copy.apply(Command::from(domain::SetDrain { node: ME, drain: false, until: None, boot: None }));
     until_state(&copy, job, JobState::Running).await;
     node.shutdown().await;
 }

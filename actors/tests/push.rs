@@ -14,20 +14,20 @@ use std::process::Command as Process;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actors::root::{self, Handle, Parts};
-use actors::runner::Sources;
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::WorkflowSources;
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
-use attempt::Published;
+use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
-use attempt::{Containers, Options};
+use attempt::{ContainerWork, Options};
 use containers::init_binary;
 use containers::{DockerExecutor, Executor, FakeExecutor};
 use domain::{
     AttemptId, BootId, Capacity, ClusterState, Command, DeliveryId, DeliveryState, Event, EventKind, JobId,
-    NodeFacts, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
+    NodeId, NodeRegistration, Outcome, RepoId, Resources, RunId, Sealed,
 };
-use expansion::published::Rules;
+use expansion::published::ActionRules;
 use fixtures::{GitServer, git};
 use futures::StreamExt;
 use git::Mirrors;
@@ -68,11 +68,11 @@ struct Node {
 }
 
 async fn start(dir: &Path, docker: bool) -> Node {
-    start_with(dir, docker, Rules::default()).await
+    start_with(dir, docker, ActionRules::default()).await
 }
 
 /// Starts a node whose jobs may use actions of other repositories by these rules.
-async fn start_with(dir: &Path, docker: bool, rules: Rules) -> Node {
+async fn start_with(dir: &Path, docker: bool, rules: ActionRules) -> Node {
     let node = NodeId(u64::from(docker) << 40 | 3 << 50 | u64::from(std::process::id()));
     start_on(dir, docker, rules, (node, OneCopy::led_by(node)), notify::Settings::default()).await
 }
@@ -81,7 +81,7 @@ async fn start_with(dir: &Path, docker: bool, rules: Rules) -> Node {
 async fn start_on(
     dir: &Path,
     docker: bool,
-    rules: Rules,
+    rules: ActionRules,
     (node, copy): (NodeId, Arc<OneCopy>),
     outbox: notify::Settings,
 ) -> Node {
@@ -120,11 +120,14 @@ async fn start_on(
         cache: dir.join("runtimes"),
         timeout: Duration::from_secs(20),
     });
-    let published =
-        Published { rules: Arc::new(rules), runtimes: Arc::new(runtimes), isolation: Default::default() };
-    let work =
-        Containers::new(options, shelf.clone(), executor, mirrors.clone()).with_published(published.clone());
-    let facts = NodeFacts {
+    let published = PublishedActions {
+        rules: Arc::new(rules),
+        runtimes: Arc::new(runtimes),
+        isolation: Default::default(),
+    };
+    let work = ContainerWork::new(options, shelf.clone(), executor, mirrors.clone())
+        .with_published_actions(published.clone());
+    let facts = NodeRegistration {
         node,
         name: name.clone(),
         boot,
@@ -134,10 +137,10 @@ async fn start_on(
         capacity: Capacity { resources: Resources { cpu_millis: 4000, memory_mib: 4000 }, slots: 2 },
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let handle = root::start(Parts {
+    let handle = root::start(ActorDependencies {
         replica: Arc::clone(&copy) as _,
         work: Arc::new(work),
-        sources: Sources::new(mirrors, published.rules, Default::default()),
+        sources: WorkflowSources::new(mirrors, published.rules, Default::default()),
         wire: None,
         bulk: None,
         gateway: gateway::Options::new(node, name, boot),
@@ -161,14 +164,19 @@ async fn start_on(
 }
 
 fn register(node: &Node, server: &GitServer) {
-    register_with(node, server.url(), domain::Checks::default());
+    register_with(node, server.url(), domain::CheckSettings::default());
 }
 
-fn register_with(node: &Node, clone_url: String, checks: domain::Checks) {
+fn register_with(node: &Node, clone_url: String, checks: domain::CheckSettings) {
     register_trusting(node, clone_url, checks, domain::TrustSettings::default());
 }
 
-fn register_trusting(node: &Node, clone_url: String, checks: domain::Checks, trust: domain::TrustSettings) {
+fn register_trusting(
+    node: &Node,
+    clone_url: String,
+    checks: domain::CheckSettings,
+    trust: domain::TrustSettings,
+) {
     node.copy.apply(Command::from(domain::PutRepo {
         checks: checks.into(),
         trust: trust.into(),
@@ -220,7 +228,7 @@ fn accept(node: &Node, delivery: DeliveryId, commit: String) {
         before: String::new(),
         sender: "ada".to_owned(),
         title: "change".to_owned(),
-        ..Event::of(EventKind::Push)
+        ..Event::new(EventKind::Push)
     };
     node.copy.apply(Command::from(domain::AcceptDelivery {
         id: delivery,
@@ -277,7 +285,7 @@ impl Node {
 
     /// Pushes a commit to the default branch, and returns the output of its first job, which must succeed.
     async fn build(&self, delivery: u128, commit: String) -> String {
-        let event = Event { git_ref: "refs/heads/main".to_owned(), commit, ..Event::of(EventKind::Push) };
+        let event = Event { git_ref: "refs/heads/main".to_owned(), commit, ..Event::new(EventKind::Push) };
         let (runs, why) = expanded(self, delivery, event, "").await;
         let run = *runs.first().unwrap_or_else(|| panic!("{why}"));
         let outcome = |state: &ClusterState| state.runs.get(&run)?.outcome;
@@ -322,7 +330,7 @@ async fn missing_ref_becomes_a_failed_run_and_a_tag_is_found_by_name() {
     let asked = |git_ref: &str| Event {
         git_ref: git_ref.to_owned(),
         payload: format!(r#"{{"inputs":{{}},"ref":"{git_ref}"}}"#),
-        ..Event::of(EventKind::WorkflowDispatch)
+        ..Event::new(EventKind::WorkflowDispatch)
     };
     let (runs, _) = expanded(&node, 1, asked("v1"), "ci.yml").await;
     let run = node.copy.until("its run", |state| state.runs.contains(&runs[0])).await;
@@ -355,7 +363,7 @@ async fn commit_message_can_skip_runs_and_the_delivery_says_so() {
         git_ref: "refs/heads/main".to_owned(),
         commit: commit.clone(),
         title: "Release 1".to_owned(),
-        ..Event::of(kind)
+        ..Event::new(kind)
     };
     let (runs, reason) = expanded(&node, 1, at(EventKind::Push), "").await;
     assert_eq!((runs, reason), (Vec::new(), format!("the message of {commit} says [skip ci]")));
@@ -382,7 +390,7 @@ async fn events_that_no_forge_sends_name_their_repository() {
         (3, EventKind::Schedule, r#"{"schedule":"0 0 1 1 *"}"#, ".github/workflows/ci.yml"),
     ] {
         let event =
-            Event { git_ref: "refs/heads/main".to_owned(), payload: payload.to_owned(), ..Event::of(kind) };
+            Event { git_ref: "refs/heads/main".to_owned(), payload: payload.to_owned(), ..Event::new(kind) };
         let (runs, why) = expanded(&node, id, event, path).await;
         let state = node.copy.until("any state", |_| true).await;
         let run =

@@ -22,7 +22,7 @@ use crate::http::Routes;
 use crate::telemetry;
 use crate::wiring::{self, RunningActors};
 use api::Api;
-use api::health::{Examined, Monitor};
+use api::health::{LocalNode, Monitor};
 
 /// How long running requests may take when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
@@ -65,7 +65,7 @@ pub enum Error {
     #[error(transparent)]
     Store(#[from] raft_store::OpenError),
     #[error(transparent)]
-    Secrets(#[from] secrets::BadKeyFile),
+    Secrets(#[from] secrets::KeyFileError),
     #[error(transparent)]
     Tree(#[from] wiring::Error),
     /// The actors were restarted too often.
@@ -168,7 +168,7 @@ impl Server {
         let incoming = port.incoming(transport::Protocol::Raft)?;
         let actor_links = port.incoming(transport::Protocol::Actors)?;
         let bulk_links = port.incoming(transport::Protocol::Bulk)?;
-        let (strangers, signer) = (port.strangers()?, load_signer(config)?);
+        let (strangers, signer) = (port.join_connections()?, load_signer(config)?);
         let dialer = transport::Dialer::new(identity.clone());
         let (shutdown, tasks, streams) = (CancellationToken::new(), TaskTracker::new(), TaskTracker::new());
         let links = Arc::new(port.counters());
@@ -194,7 +194,7 @@ impl Server {
             compaction: Compaction::default(),
         }))
         .await?;
-        store.let_in(strangers, signer);
+        store.accept_joins(strangers, signer);
         let (actor_links, bulk_links) = (store.members_only(actor_links), store.members_only(bulk_links));
         let reload_keys = watch_secret_keys(config, &vault, node, &store, &tasks, &shutdown);
         let reloads = [reload, reload_keys, watch_https_certificate(https.clone(), &tasks, &shutdown)];
@@ -218,7 +218,7 @@ impl Server {
         };
         let RunningActors { actors, storage, fitness, guard } =
             Box::pin(wiring::start(config, &store, context, program)).await?;
-        let examined = Examined {
+        let examined = LocalNode {
             node,
             store: store.clone(),
             fitness,
@@ -233,9 +233,9 @@ impl Server {
         let api = Api {
             store: store.clone(),
             http: config.http.clone(),
-            hook_room: api::hook_room(),
+            hook_memory: api::hook_memory_budget(),
             hook_readers: api::hook_readers(),
-            body_room: api::request::room(),
+            body_memory: api::request::body_memory_budget(),
             queue: config.queue.clone(),
             storage,
             actors: actors.board().clone(),

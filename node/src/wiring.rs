@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use actors::fitness::Fitness;
 use actors::replica::SharedReplica;
-use actors::root::{self, Handle, Parts};
-use actors::runner::{Sources, reaper};
+use actors::root::{self, ActorDependencies, Handle};
+use actors::runner::{WorkflowSources, reaper};
 use actors::supervisor::Policy;
 use actors::{bulk, gateway, queue, runner};
-use attempt::Published;
+use attempt::PublishedActions;
 use attempt::github_app::App;
 use attempt::nodejs::Runtimes;
-use attempt::{self, Containers};
+use attempt::{self, ContainerWork};
 use containers::eviction::{Budget, DiskSpace};
 use containers::init_binary;
 use containers::{DockerExecutor, DockerOptions, Executor, FakeExecutor, Reachable};
-use domain::{BootId, Capacity, NodeFacts, NodeId, NodeName, NodeTraits, Resources};
+use domain::{BootId, Capacity, NodeId, NodeName, NodeProperties, NodeRegistration, Resources};
 use expansion::isolation::Isolation;
-use expansion::published::Rules;
+use expansion::published::ActionRules;
 use futures::future::BoxFuture;
 use git::Mirrors;
 use raft_store::Store;
@@ -58,11 +58,11 @@ pub enum Error {
     #[error("{0} (see runner.executor)")]
     Executor(#[from] containers::Error),
     #[error("{0} (see github_app.key_file)")]
-    AppKey(#[from] secrets::BadSigningKey),
+    AppKey(#[from] secrets::SigningKeyError),
     #[error("cannot set up the client for the GitHub App: {0}")]
     App(#[from] reqwest::Error),
     #[error("cannot use storage.bucket with storage.bucket_options: {0}")]
-    Bucket(#[from] replication::buckets::BadBucket),
+    Bucket(#[from] replication::buckets::InvalidBucket),
     #[error(transparent)]
     Start(#[from] root::StartError),
 }
@@ -112,7 +112,7 @@ pub(crate) async fn start(
     };
     let guarded = (config.node.slots > 0).then(|| Arc::clone(&executor));
     let (fitness, guard) = obstacles::watch(node, store.clone(), vault.clone(), guarded);
-    let work = Containers::new(
+    let work = ContainerWork::new(
         attempt_options(config, node, name.clone(), attempts.clone()),
         storage.clone(),
         executor,
@@ -120,14 +120,14 @@ pub(crate) async fn start(
     )
     .with_secrets(secret_selector(vault));
     let work = match github_app(&config.github_app)? {
-        Some(app) => work.with_app(app),
+        Some(app) => work.with_github_app(app),
         None => work,
     };
     let published = published_actions(&config.actions, &data, program);
-    let work = work.with_published(published.clone());
+    let work = work.with_published_actions(published.clone());
     let boot = BootId(rand::random());
     let lease = Duration::from_millis(config.leases.leader_ms);
-    let facts = NodeFacts {
+    let facts = NodeRegistration {
         node,
         name: name.clone(),
         boot,
@@ -137,11 +137,11 @@ pub(crate) async fn start(
         capacity: capacity(&config.node),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let handle = root::start(Parts {
+    let handle = root::start(ActorDependencies {
         replica: Arc::clone(&replica),
         work: Arc::new(work),
-        sources: Sources::new(mirrors, published.rules, Isolation::in_children(program)),
-        wire: Some(gateway::Wire { dialer: dialer.clone(), incoming: actors }),
+        sources: WorkflowSources::new(mirrors, published.rules, Isolation::in_children(program)),
+        wire: Some(gateway::PeerLinks { dialer: dialer.clone(), incoming: actors }),
         bulk: Some(bulk::child(Arc::new(storage.clone()), bulk, bulk::Options::default())),
         gateway: gateway::Options::new(node, name, boot),
         queue: queue::Options {
@@ -178,7 +178,7 @@ fn cluster_storage(
 ) -> Result<ClusterStorage, Error> {
     let config::Storage { replicas, copy_timeout_ms, bucket, .. } = &config.storage;
     let bucket = (!bucket.is_empty()).then(|| Bucket::connect(bucket, &config.storage.options()));
-    Ok(ClusterStorage::new(replication::Parts {
+    Ok(ClusterStorage::new(replication::StorageParts {
         node,
         replica: Arc::clone(replica),
         blobs: Blobs::new(data.join("blobs")).with_reserve(config.raft.min_free_mib << 20),
@@ -192,8 +192,10 @@ fn cluster_storage(
 }
 
 /// Selects the secrets that a job gets from its repository.
-fn secret_selector(vault: Vault) -> attempt::Secrets {
-    Arc::new(move |state, repo, job, event| expansion::job_secrets::of_job(&vault, state, repo, job, event))
+fn secret_selector(vault: Vault) -> attempt::SecretSource {
+    Arc::new(move |state, repo, job, event| {
+        expansion::job_secrets::open_for_job(&vault, state, repo, job, event)
+    })
 }
 
 /// The GitHub App that makes tokens for jobs, if one is configured.
@@ -206,8 +208,8 @@ fn github_app(config: &config::GithubApp) -> Result<Option<App>, Error> {
 }
 
 /// What jobs need for actions of other repositories.
-fn published_actions(config: &config::Actions, data: &Path, program: &Path) -> Published {
-    let rules = Rules {
+fn published_actions(config: &config::Actions, data: &Path, program: &Path) -> PublishedActions {
+    let rules = ActionRules {
         source: config.source.clone(),
         sources: config.sources.clone(),
         allowed: config.allowed.clone(),
@@ -221,7 +223,7 @@ fn published_actions(config: &config::Actions, data: &Path, program: &Path) -> P
         cache: data.join("runtimes"),
         timeout: DOWNLOAD_TIMEOUT,
     });
-    Published {
+    PublishedActions {
         rules: Arc::new(rules),
         runtimes: Arc::new(runtimes),
         isolation: Isolation::in_children(program),
@@ -295,7 +297,7 @@ fn disk_budget(config: &Config) -> Budget {
     }
 }
 
-fn node_traits(node: &config::Node, attempts: &Path) -> Result<NodeTraits, Error> {
+fn node_traits(node: &config::Node, attempts: &Path) -> Result<NodeProperties, Error> {
     let mut traits = node.traits();
     if traits.disk_mib == 0 {
         // The workspaces may have a disk of their own. Otherwise their directory may not exist yet.

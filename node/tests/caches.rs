@@ -25,7 +25,7 @@ async fn keep(node: &Alone, repo: &str, scope: &str, key: &str) {
         trust: None.into(),
     };
     let kept =
-        node.store().propose(domain::PutCache { repo, entry, most_bytes: 1 << 20 }.into()).await.unwrap();
+        node.store().propose(domain::PutCache { repo, entry, max_bytes: 1 << 20 }.into()).await.unwrap();
     assert_eq!(kept.reply, Reply::Done);
 }
 

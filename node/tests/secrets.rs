@@ -2,9 +2,9 @@
 //! removes them.
 
 use domain::{Event, EventKind};
-use expansion::job_secrets::kept;
+use expansion::job_secrets::stored_secrets;
 use reqwest::{Method, StatusCode};
-use secrets::{Vault, sealed_with};
+use secrets::{Vault, sealing_key_id};
 use serde_json::{Value, json};
 
 use crate::cli_support;
@@ -204,7 +204,8 @@ async fn the_key_is_rotated_while_the_node_serves() {
     assert!(shown.contains(&row(ids[1], "0        -         -           -\n")), "{shown}");
 
     let [second, _] = *use_keys(&[&new, &old]).await else { panic!("two keys") };
-    let anew = |_: &u64| kept(&store.state()).all(|one| sealed_with(&one.sealed.0) == Some(second));
+    let anew =
+        |_: &u64| stored_secrets(&store.state()).all(|one| sealing_key_id(&one.sealed.0) == Some(second));
     store.applied().wait_for(anew).await.unwrap();
     let keys = node.get("/v1/cluster").await.1["secret_keys"].clone();
     let id = store.state().nodes.first().unwrap().0.to_string();
@@ -226,7 +227,7 @@ async fn the_key_is_rotated_while_the_node_serves() {
         &vault,
         &state,
         *repo,
-        &Event::of(EventKind::Push),
+        &Event::new(EventKind::Push),
         "",
         None,
     )

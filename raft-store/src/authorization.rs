@@ -87,7 +87,7 @@ impl CommandOrigin {
                 Self::Member(node) => Some(node),
                 Self::Here | Self::Guest => None,
             };
-            let asker = state.asker(member, bearer.as_ref().map(Bearer::hash));
+            let asker = state.requester(member, bearer.as_ref().map(Bearer::hash));
             let authorize = |command: &Command| {
                 let needs_token = matches!(command.authority(), Authority::Person(_));
                 if self == Self::Here && !(needs_token && bearer.is_some()) {
@@ -96,12 +96,12 @@ impl CommandOrigin {
                 match state.authorise(&asker, command) {
                     // Nodes of release 0.1 forward commands without a token.
                     Err(Denial::NoToken(_) | Denial::NoJoinToken)
-                        if member.is_some() && !state.names_persons() =>
+                        if member.is_some() && !state.forwards_tokens() =>
                     {
                         Ok(None)
                     }
                     // Older nodes cannot read an entry that names its token.
-                    checked => checked.map(|token| token.filter(|_| state.names_persons())),
+                    checked => checked.map(|token| token.filter(|_| state.forwards_tokens())),
                 }
             };
             checked.extend(commands.into_iter().map(|command| {

@@ -60,7 +60,7 @@ impl ChangeRing {
 
 #[cfg(test)]
 mod tests {
-    use domain::{Changed, NodeChange, NodeId, Timestamp};
+    use domain::{ChangeSubject, NodeChange, NodeId, Timestamp};
 
     use super::*;
 
@@ -69,7 +69,7 @@ mod tests {
     }
 
     fn changes(indices: std::ops::RangeInclusive<usize>) -> Vec<Change> {
-        let subject = Changed::Node { node: NodeId(1), drains: false, how: NodeChange::Lost };
+        let subject = ChangeSubject::Node { node: NodeId(1), drains: false, how: NodeChange::Lost };
         indices.map(|index| Change { id: id(index), at: Timestamp(0), subject }).collect()
     }
 

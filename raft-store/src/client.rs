@@ -43,7 +43,7 @@ pub struct ClientOptions {
 
 /// The state of one node, as it reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeStanding {
+pub struct NodeRaftStatus {
     /// The node's cluster port, as given in the options.
     pub addr: String,
     /// Raft's term and leader, as this node knows them. None when it did not answer.
@@ -57,7 +57,7 @@ pub struct Client {
     bearer: Bearer,
     proposals: Proposals,
     leadership: watch::Receiver<Leadership>,
-    standings: watch::Receiver<Vec<NodeStanding>>,
+    standings: watch::Receiver<Vec<NodeRaftStatus>>,
     shutdown: CancellationToken,
     tasks: TaskTracker,
 }
@@ -80,7 +80,7 @@ impl Client {
         };
         let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
         let (leaders, leadership) = watch::channel(Leadership::default());
-        let silent = |addr: &String| NodeStanding { addr: addr.clone(), leader: None, applied: 0 };
+        let silent = |addr: &String| NodeRaftStatus { addr: addr.clone(), leader: None, applied: 0 };
         let (all, standings) = watch::channel(options.nodes.iter().map(silent).collect());
         let (leaders, all) = (Arc::new(leaders), Arc::new(all));
         for (number, addr) in options.nodes.into_iter().enumerate() {
@@ -124,7 +124,7 @@ impl Client {
     }
 
     #[must_use]
-    pub fn standings(&self) -> watch::Receiver<Vec<NodeStanding>> {
+    pub fn standings(&self) -> watch::Receiver<Vec<NodeRaftStatus>> {
         self.standings.clone()
     }
 
@@ -142,7 +142,7 @@ async fn poll_leader(
     addr: String,
     number: usize,
     leaders: Arc<watch::Sender<Leadership>>,
-    standings: Arc<watch::Sender<Vec<NodeStanding>>>,
+    standings: Arc<watch::Sender<Vec<NodeRaftStatus>>>,
 ) {
     let mut connection = Connection::to_any(caller, addr);
     loop {
@@ -178,7 +178,7 @@ fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&RaftStatus>) {
     });
 }
 
-fn update_status(standing: &mut NodeStanding, answer: Option<&RaftStatus>) -> bool {
+fn update_status(standing: &mut NodeRaftStatus, answer: Option<&RaftStatus>) -> bool {
     let leader =
         answer.and_then(|now| now.leader.as_ref().map(|(_, leader)| (now.term, leader.name.clone())));
     let applied = answer.map_or(standing.applied, |now| now.applied);

@@ -30,7 +30,7 @@ pub enum Space {
 impl Space {
     /// `min_free` is the configured minimum of free bytes.
     #[must_use]
-    pub fn of(free: u64, min_free: u64) -> Self {
+    pub fn from_free_bytes(free: u64, min_free: u64) -> Self {
         match free {
             _ if free >= min_free => Self::Enough,
             _ if free >= min_free / 4 => Self::Low,
@@ -62,7 +62,7 @@ pub(crate) async fn watch(
         match blocking(&*disk, move || task_disk.free_bytes(&at)).await {
             Ok(free) => {
                 metrics::gauge!(crate::metrics::DISK_FREE).set(crate::metrics::number(free));
-                publish(&sender, Space::of(free, min_free), free, min_free, &dir);
+                publish(&sender, Space::from_free_bytes(free, min_free), free, min_free, &dir);
                 log.reserve();
             }
             Err(error) => {
@@ -112,7 +112,7 @@ mod tests {
             (1023, false, false),
             (0, false, false),
         ] {
-            let space = Space::of(free, LEAST);
+            let space = Space::from_free_bytes(free, LEAST);
             assert_eq!(space.allows(&submit), work, "{free} bytes free");
             assert!(others.iter().all(|other| space.allows(other) == rest), "{free} bytes free");
         }

@@ -48,20 +48,20 @@ pub use authorization::Bearer;
 pub use bootstrap::TOKEN_FILE;
 pub use changes::Changes;
 pub use checkpoints::StateHashes;
-pub use client::{Client, ClientOptions, NodeStanding};
+pub use client::{Client, ClientOptions, NodeRaftStatus};
 pub use disk_space::Space;
-pub use log::{Doubt, LogSizes, LogStore};
+pub use log::{LogDoubt, LogSizes, LogStore};
 pub use members::{
-    JoinError, Member, MembersError, Newcomer, NoTicket, Papers, Removed, Role, Ticket, Voting, mark_joined,
-    marked_joined,
+    InvalidJoinTicket, JoinCredentials, JoinError, JoinTicket, JoiningNode, Member, MembersError,
+    RemovalNotice, Role, Voting, joined_cluster, mark_joined,
 };
 pub use metrics::describe as describe_metrics;
-pub use on_behalf::OnBehalf;
+pub use on_behalf::AuthorizedStore;
 pub use options::{Compaction, OpenError, Options, Timings};
 pub use outcome::{Committed, ProposeError};
 pub use runtime::Runtime;
 pub use snapshot::{SnapshotError, SnapshotFile};
-pub use state_machine::{Applied, StateMachine, View};
+pub use state_machine::{AppliedState, StateMachine, View};
 pub use status::{Leadership, Status};
 pub use store::Store;
 pub use types::{NodeAddress, Proposal, TypeConfig};

@@ -9,19 +9,19 @@ use crate::store::Store;
 
 /// Makes the changes that the holder of a token may make.
 #[derive(Clone, Copy)]
-pub struct OnBehalf<'a> {
+pub struct AuthorizedStore<'a> {
     store: &'a Store,
     bearer: &'a Bearer,
 }
 
 impl Store {
     #[must_use]
-    pub fn on_behalf_of<'a>(&'a self, bearer: &'a Bearer) -> OnBehalf<'a> {
-        OnBehalf { store: self, bearer }
+    pub fn on_behalf_of<'a>(&'a self, bearer: &'a Bearer) -> AuthorizedStore<'a> {
+        AuthorizedStore { store: self, bearer }
     }
 }
 
-impl OnBehalf<'_> {
+impl AuthorizedStore<'_> {
     /// Like [`Store::propose`]. Fails with [`ProposeError::Denied`] when the leader finds that the token does
     /// not allow the command.
     pub async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {

@@ -13,7 +13,7 @@ use crate::members::Voting;
 use crate::planted::{self, Bug};
 use crate::quarantine::REPAIR_HINT;
 use crate::transport::{Listener, Transport};
-use crate::{Doubt, LogSizes};
+use crate::{LogDoubt, LogSizes};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
@@ -104,7 +104,7 @@ pub enum OpenError {
          left, or `troupe cluster restore BACKUP --config FILE --replace`",
         path.display()
     )]
-    Shortened { path: PathBuf, doubt: Doubt },
+    Shortened { path: PathBuf, doubt: LogDoubt },
     /// The log does not go back as far as the snapshot.
     #[error(
         "the state in {} is damaged: the entries up to {purged} are in neither the log nor the snapshot. {REPAIR_HINT}",

@@ -166,7 +166,7 @@ fn check_admission(
     space: Space,
     (command, checked): CheckedCommand,
 ) -> Result<AuthorizedCommand, ProposalResult> {
-    state.knows(&command).map_err(|(needed, release)| ProposalResult::NotYet { needed, release })?;
+    state.check_release(&command).map_err(|(needed, release)| ProposalResult::NotYet { needed, release })?;
     match checked {
         Err(denial) => Err(ProposalResult::Denied(denial.to_string())),
         Ok(_) if !space.allows(&command) => Err(ProposalResult::NoSpace),
@@ -349,7 +349,7 @@ impl BatchSender {
             _ => Connection::new(self.caller.clone(), leader, address),
         };
         // Nodes of release 0.1 accept only commands without a token.
-        let sends_tokens = self.caller.guest || self.caller.view.current().state.names_persons();
+        let sends_tokens = self.caller.guest || self.caller.view.current().state.forwards_tokens();
         let request = if sends_tokens {
             Request::ProposeFor(groups)
         } else {

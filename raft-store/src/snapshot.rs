@@ -12,7 +12,7 @@ use crate::disk::atomic_file::Cursor;
 use crate::disk::{Disk, DiskFile};
 use crate::quarantine::REPAIR_HINT;
 use crate::types::TypeConfig;
-use domain::{Added, ClusterState};
+use domain::{ClusterState, SinceFormat};
 use openraft::alias::SnapshotMetaOf;
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +94,7 @@ pub enum SnapshotError {
     )]
     Damaged { path: PathBuf, why: String },
     #[error("snapshot {} was written by a later release; start that release here again, or a later one", path.display())]
-    Later { path: PathBuf },
+    NewerFormat { path: PathBuf },
 }
 
 impl From<SnapshotError> for io::Error {
@@ -156,7 +156,7 @@ struct Scalars {
     now: domain::Timestamp,
     ad_hoc_number: u64,
     open_jobs: u32,
-    release: Added<2, domain::Release>,
+    release: SinceFormat<2, domain::Release>,
 }
 
 impl Scalars {
@@ -342,7 +342,7 @@ impl<'a, R: Read> Reader<'a, R> {
 
     /// For a record that cannot be decoded. Its checksum is right, so a later release wrote it.
     fn newer_format_error(&self) -> SnapshotError {
-        SnapshotError::Later { path: self.path.to_owned() }
+        SnapshotError::NewerFormat { path: self.path.to_owned() }
     }
 
     fn damaged(&self, why: impl ToString) -> SnapshotError {

@@ -52,7 +52,7 @@ mod tests {
         let mut state = ClusterState::default();
         for number in 0..jobs {
             let id = RunId(u128::from(number) + 1);
-            let run = NewRun::of(id, "", vec![NewJob::named("job")], vec![SpecBytes([][..].into())]);
+            let run = NewRun::new(id, "", vec![NewJob::named("job")], vec![SpecBytes([][..].into())]);
             let command = Command::from(domain::SubmitRun {
                 key: String::new(),
                 digest: [0; 32],

@@ -6,7 +6,7 @@ use domain::NodeId;
 use openraft::storage::{RaftLogStorage, RaftStateMachine, StorageHelper};
 
 use crate::options::OpenError;
-use crate::{Doubt, LogStore, StateMachine};
+use crate::{LogDoubt, LogStore, StateMachine};
 
 pub(crate) async fn check(
     data_dir: &Path,
@@ -28,7 +28,7 @@ pub(crate) async fn check(
         return Ok(());
     }
     // Nobody can be asked, so a quarantine would never end.
-    if matches!(doubt, Doubt::Shortened { .. }) {
+    if matches!(doubt, LogDoubt::Shortened { .. }) {
         return Err(OpenError::Shortened { path: path(), doubt });
     }
     tracing::warn!("{doubt}; going on with it, because this node knows no other member");

@@ -36,7 +36,7 @@ const BATCH_CHANGES: usize = 4096;
 pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
 
 #[derive(Debug, Clone, Default)]
-pub struct Applied {
+pub struct AppliedState {
     /// The index of the last applied entry. 0 before the first one.
     pub index: LogIndex,
     /// Shared by all readers of this index.
@@ -46,7 +46,7 @@ pub struct Applied {
 /// The read side of the state machine. Clones share it.
 #[derive(Debug, Clone)]
 pub struct View {
-    current: Arc<ArcSwap<Applied>>,
+    current: Arc<ArcSwap<AppliedState>>,
     index: watch::Sender<LogIndex>,
     effects: broadcast::Sender<(LogIndex, Effect)>,
     changes: Arc<Mutex<ChangeRing>>,
@@ -67,7 +67,7 @@ impl View {
 
     /// The last published state. Cheap.
     #[must_use]
-    pub fn current(&self) -> Arc<Applied> {
+    pub fn current(&self) -> Arc<AppliedState> {
         self.current.load_full()
     }
 
@@ -101,7 +101,7 @@ impl View {
 
     /// Publishes the state, then the changes, then the index, so that a reader never sees one without the earlier
     /// ones.
-    fn publish(&self, applied: Applied, record: impl FnOnce(&mut ChangeRing)) {
+    fn publish(&self, applied: AppliedState, record: impl FnOnce(&mut ChangeRing)) {
         let index = applied.index;
         self.current.store(Arc::new(applied));
         record(&mut self.changes());
@@ -171,7 +171,7 @@ impl StateMachine {
     /// Refuses to continue on a build older than the agreed release: it would apply entries differently from
     /// the other nodes.
     fn check_release(&self) -> io::Result<()> {
-        let (agreed, present) = (self.state.release, Release::present());
+        let (agreed, present) = (self.state.release, Release::current());
         if agreed <= present {
             return Ok(());
         }
@@ -188,7 +188,7 @@ impl StateMachine {
 
     fn publish(&self, record: impl FnOnce(&mut ChangeRing)) {
         self.view.publish(
-            Applied { index: self.index(), state: Arc::new(ClusterState::clone(&self.state)) },
+            AppliedState { index: self.index(), state: Arc::new(ClusterState::clone(&self.state)) },
             record,
         );
     }
@@ -299,7 +299,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let before = self.state.clone();
         self.restore(&content);
         // Dropping a large state takes time. Do it in the background.
-        disk.later(Box::new(move || drop((before, content))));
+        disk.spawn_blocking(Box::new(move || drop((before, content))));
         Ok(())
     }
 

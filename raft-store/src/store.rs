@@ -264,7 +264,9 @@ impl Store {
         command: Command,
     ) -> Result<Committed, ProposeError> {
         // Check here as well, because the leader may run an older release that cannot decode the command.
-        self.state().knows(&command).map_err(|(needed, release)| ProposeError::NotYet { needed, release })?;
+        self.state()
+            .check_release(&command)
+            .map_err(|(needed, release)| ProposeError::NotYet { needed, release })?;
         let release = self.state().release;
         self.inner.proposals.propose(bearer, command, release).await
     }

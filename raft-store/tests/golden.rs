@@ -79,7 +79,7 @@ fn new_run() -> NewRun {
         path: "p".to_owned(),
         concurrency,
         error: Some("e".to_owned()),
-        ..NewRun::of(RunId(5), "ci", vec![job], specs)
+        ..NewRun::new(RunId(5), "ci", vec![job], specs)
     }
 }
 
@@ -91,7 +91,7 @@ fn triggers() -> Triggers {
         last: Timestamp(1),
     };
     let workflows = vec!["w".to_owned()];
-    let follow = Follow { path: "p".to_owned(), workflows, requested: true, completed: false };
+    let follow = WorkflowRunTrigger { path: "p".to_owned(), workflows, requested: true, completed: false };
     Triggers {
         git_ref: "r".to_owned(),
         schedules: [schedule].into(),
@@ -139,7 +139,7 @@ fn commands() -> Result<Vec<Command>> {
     let artifacts = vec![Artifact { name: "n".to_owned(), path: "a".to_owned(), size: 4, digest: [4; 32] }];
     Ok(vec![
         Command::from(domain::InitCluster { cluster: ClusterId(1), token: TokenId(2), token_hash: [3; 32] }),
-        Command::RegisterNode(NodeFacts {
+        Command::RegisterNode(NodeRegistration {
             node: NodeId(1),
             name: "n1".parse()?,
             boot: BootId(2),
@@ -153,7 +153,7 @@ fn commands() -> Result<Vec<Command>> {
             node: NodeId(1),
             drain: true,
             until: Some(Timestamp(2)),
-            life: Some(BootId(3)),
+            boot: Some(BootId(3)),
         }),
         Command::from(domain::LoseNode { node: NodeId(1), boot: BootId(2) }),
         Command::from(domain::PutRepo {
@@ -162,12 +162,12 @@ fn commands() -> Result<Vec<Command>> {
             clone_url: "https://h/o/r".to_owned(),
             webhook_secret: Sealed(Arc::from(&b"a sealed secret"[..])),
             labels: labels(),
-            access: Access::default(),
+            access: ForgeAccess::default(),
             approve_forks: false,
             docker: false.into(),
             shares_actions: false.into(),
             public_badges: false.into(),
-            over: None,
+            expected_version: None,
             checks: Default::default(),
             trust: Default::default(),
             renamed: false.into(),
@@ -263,7 +263,7 @@ fn commands() -> Result<Vec<Command>> {
         Command::from(domain::ApproveRun { run: RunId(1), sender: "s".to_owned() }),
         Command::from(domain::PutSecret { repo: RepoId(1), name: "N".to_owned(), value: sealed() }),
         Command::from(domain::RemoveSecret { repo: RepoId(1), name: "N".to_owned() }),
-        Command::from(domain::PutCache { repo: RepoId(1), entry: cache(), most_bytes: 9 }),
+        Command::from(domain::PutCache { repo: RepoId(1), entry: cache(), max_bytes: 9 }),
         Command::from(domain::UseCache {
             repo: RepoId(1),
             scope: "s".to_owned(),
@@ -297,7 +297,7 @@ fn commands() -> Result<Vec<Command>> {
         Command::from(domain::ReviewJob { job: JOB, approve: true, sender: "s".to_owned() }),
         Command::from(domain::EndBackoff { job: JOB }),
         RaiseRelease { to: Release { major: 0, minor: 2 } }.into(),
-        Reseal { repo: RepoId(1), was: sealed(), now: Sealed::default() }.into(),
+        Reseal { repo: RepoId(1), old: sealed(), new: Sealed::default() }.into(),
         AnnounceKeys { node: NodeId(1), keys: Arc::from([KeyId([1, 2, 3, 4])]) }.into(),
         PutEnvironmentSecret {
             repo: RepoId(1),
@@ -335,13 +335,17 @@ fn commands_of_output() -> Vec<Command> {
 }
 
 fn commands_of_people() -> Result<Vec<Command>> {
-    let rule = Rule {
+    let rule = NotificationRule {
         repos: vec!["o/r".parse()?],
         branches: vec!["b".to_owned()],
         pull_requests: false,
         on_failure: true,
         on_recovery: false,
-        target: Target::Webhook { server: "s".to_owned(), url: sealed(), secret: Sealed::default() },
+        target: NotificationTarget::Webhook {
+            server: "s".to_owned(),
+            url: sealed(),
+            secret: Sealed::default(),
+        },
     };
     let id = NotificationId { rule: "n".into(), index: 1, run: RunId(2) };
     let (sender, key) = ("s".to_owned(), "k".to_owned());
@@ -353,7 +357,7 @@ fn commands_of_people() -> Result<Vec<Command>> {
         domain::CancelDelivery { delivery: DeliveryId(1), sender: "s".to_owned() }.into(),
         PutRule { name: "n".into(), rule }.into(),
         RemoveRule { name: "n".into() }.into(),
-        ResealRule { was: sealed(), now: Sealed::default() }.into(),
+        ResealRule { old: sealed(), new: Sealed::default() }.into(),
         ReportNotification { id, result: SendResult::GivenUp("w".to_owned()) }.into(),
     ])
 }
@@ -374,14 +378,14 @@ fn commands_of_the_queue() -> Result<Vec<Command>> {
         machines: Default::default(),
         missing_labels: Default::default(),
     };
-    let traits = NodeTraits {
+    let traits = NodeProperties {
         pool: "p".into(),
         attributes: [("a".into(), "v".into())].into(),
         taints: ["t".into()].into(),
         disk_mib: 7,
         devices: [("d".into(), ["0".into()].into())].into(),
     };
-    let contents = Contents { images: ["i".into()].into(), sources: [RepoId(2)].into() };
+    let contents = NodeContents { images: ["i".into()].into(), sources: [RepoId(2)].into() };
     Ok(vec![
         PutPolicy { policy: policy.into() }.into(),
         AnnounceTraits { node, boot: BootId(2), traits: traits.into() }.into(),

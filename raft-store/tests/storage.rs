@@ -274,15 +274,15 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
     let (repo, node) = (RepoId(1), domain::NodeId(1));
     let text = |text: &str| text.to_owned();
     let delivery = domain::DeliveryId(5);
-    let retry = Retry { failed: true, backoff_seconds: 60, ..Retry::of_losses(2) };
+    let retry = Retry { failed: true, backoff_seconds: 60, ..Retry::only_on_loss(2) };
     let jobs = vec![
         NewJob { retry, ..NewJob::named("flaky") },
         NewJob { environment: Some(text("live")), ..NewJob::named("deploy") },
     ];
-    let run = NewRun::of(RunId(7), "ci", jobs, vec![SpecBytes(Arc::from([1u8]))]);
+    let run = NewRun::new(RunId(7), "ci", jobs, vec![SpecBytes(Arc::from([1u8]))]);
     let job = JobId { run: RunId(7), index: 0 };
     let commands = vec![
-        Command::RegisterNode(domain::NodeFacts {
+        Command::RegisterNode(domain::NodeRegistration {
             node,
             name: "n1".parse()?,
             boot: domain::BootId(1),
@@ -318,7 +318,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             repo,
             key: text("k"),
             digest: [1; 32],
-            event: domain::Event::of(domain::EventKind::Push),
+            event: domain::Event::new(domain::EventKind::Push),
             only_path: String::new(),
         }),
         Command::from(domain::AssignExpansion { delivery, node }),
@@ -361,7 +361,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
         (variables, environments, reviews, backoffs)
     };
     assert_eq!(of(&after), of(&before));
-    assert_eq!(after.tally.of(&domain::Scope::Repo(Some(repo))).open, 2, "counters are derived again");
+    assert_eq!(after.tally.count(&domain::Scope::Repo(Some(repo))).open, 2, "counters are derived again");
     assert_eq!(after.hash(), before.hash());
     Ok(())
 }

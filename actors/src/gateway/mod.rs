@@ -117,7 +117,7 @@ struct Inner {
 
 /// The source of links to other nodes.
 #[derive(Debug)]
-pub struct Wire {
+pub struct PeerLinks {
     pub dialer: Dialer,
     /// Links of protocol Actors that other nodes opened.
     pub incoming: mpsc::Receiver<Link>,
@@ -130,7 +130,7 @@ impl Gateway {
         options: Options,
         replica: SharedReplica,
         handler: Handler,
-        wire: Option<Wire>,
+        wire: Option<PeerLinks>,
     ) -> (Self, Option<Child>) {
         let inner = Inner {
             options,

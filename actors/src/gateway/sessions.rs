@@ -27,7 +27,7 @@ use transport::{Link, PeerName, Protocol};
 use super::envelope::TicketedRequest;
 use super::inbox::{Inbox, InboxMessage};
 use super::tickets::NO_TICKET;
-use super::{Gateway, MAX_ENVELOPE_BYTES, Request, Wire, call_inbox, inbox_group};
+use super::{Gateway, MAX_ENVELOPE_BYTES, PeerLinks, Request, call_inbox, inbox_group};
 use crate::metrics::PEERS_UP;
 use crate::supervisor::Child;
 
@@ -165,7 +165,7 @@ fn parse_session_name(presented: &str) -> Option<(&str, BootId)> {
     Some((name, BootId(u64::from_str_radix(boot, 16).ok()?)))
 }
 
-pub(super) fn child(gateway: Gateway, wire: Wire) -> Child {
+pub(super) fn child(gateway: Gateway, wire: PeerLinks) -> Child {
     let incoming = Arc::new(tokio::sync::Mutex::new(wire.incoming));
     Child::task("sessions", move |stop| {
         let (gateway, dialer, incoming) = (gateway.clone(), wire.dialer.clone(), Arc::clone(&incoming));

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use workflow::NoFiles;
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 
 use super::QueueContext;
 use crate::replica::ProposeError;
@@ -118,7 +118,7 @@ fn decide_task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
         .map_err(|error| format!("cannot read the specification of job {id}: {error}"))?
         .ok_or_else(unknown)?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
-    let facts = Facts {
+    let facts = RunFacts {
         variables: needs::variables(state, run.repo),
         labels: contexts::cluster_labels(state),
         ..contexts::run_facts(repo, id.run, run, state.first_runs.get(&id.run))

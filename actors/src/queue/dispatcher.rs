@@ -95,7 +95,9 @@ fn handle_effect(queue: &QueueContext, intents: &mut Intents, effect: &Effect) {
         }
     };
     let state = queue.replica.state();
-    if let Some((node, rest)) = queue.leases.with_table(|table, now| table.notice(&state, effect, now)) {
+    if let Some((node, rest)) =
+        queue.leases.with_table(|table, now| table.observe_effect(&state, effect, now))
+    {
         tracing::info!(%node, ?rest, "node failed an attempt; placing no jobs there for a while");
     }
     match effect {

@@ -187,7 +187,7 @@ mod tests {
     const NOW: u64 = u64::MAX / 2;
 
     fn delivery(state: DeliveryState, git_ref: &str, accepted: u64) -> Delivery {
-        let event = Arc::new(Event { git_ref: git_ref.to_owned(), ..Event::of(EventKind::Push) });
+        let event = Arc::new(Event { git_ref: git_ref.to_owned(), ..Event::new(EventKind::Push) });
         let (accepted_at, only_path) = (Timestamp(1), Arc::from(""));
         Delivery {
             repo: RepoId(1),
@@ -252,11 +252,11 @@ mod tests {
         // A dispatch of the same branch.
         let mut dispatch = of(waits(1), 4);
         dispatch.event =
-            Arc::new(Event { git_ref: "main".to_owned(), ..Event::of(EventKind::WorkflowDispatch) });
+            Arc::new(Event { git_ref: "main".to_owned(), ..Event::new(EventKind::WorkflowDispatch) });
         assert_eq!(given(&state([(5, dispatch), (2, of(waits(1), 5))]), &HashSet::new()), [5]);
         let mut follower = of(expanding(), 4);
         follower.event =
-            Arc::new(Event { git_ref: "refs/heads/main".to_owned(), ..Event::of(EventKind::WorkflowRun) });
+            Arc::new(Event { git_ref: "refs/heads/main".to_owned(), ..Event::new(EventKind::WorkflowRun) });
         let both = state([(1, follower), (2, of(waits(1), 5))]);
         assert_eq!(given(&both, &[DeliveryId(1)].into()), [2]);
     }

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::{BootId, Command, Heartbeat, Holding, LeaseTable, NodeId, NotRenewed, Reply, Unheld};
+use domain::{
+    BootId, Command, Heartbeat, HeldAttempt, LeaseTable, NodeId, RenewError, Reply, UnacknowledgedPlacements,
+};
 use metrics::counter;
 use ractor::ActorProcessingErr;
 use tokio::sync::Notify;
@@ -44,11 +46,12 @@ impl Leases {
         &self,
         node: NodeId,
         boot: BootId,
-        holdings: Vec<Holding>,
+        holdings: Vec<HeldAttempt>,
         slots: u16,
-    ) -> Result<Duration, NotRenewed> {
-        let granted =
-            self.with_table(|table, heard| table.renew(Heartbeat { node, boot, heard, holdings, slots }))?;
+    ) -> Result<Duration, RenewError> {
+        let granted = self.with_table(|table, heard| {
+            table.renew(Heartbeat { node, boot, received_at: heard, holdings, slots })
+        })?;
         self.changed.notify_waiters();
         Ok(granted)
     }
@@ -70,7 +73,7 @@ impl Leases {
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut unheld = Unheld::default();
+    let mut unheld = UnacknowledgedPlacements::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -111,16 +114,20 @@ async fn mark_expired_nodes_lost(queue: &QueueContext, stop: &CancellationToken)
 }
 
 /// Takes back placements that their node does not hold in time.
-async fn revoke_unacknowledged(queue: &QueueContext, unheld: &mut Unheld, stop: &CancellationToken) {
+async fn revoke_unacknowledged(
+    queue: &QueueContext,
+    unheld: &mut UnacknowledgedPlacements,
+    stop: &CancellationToken,
+) {
     let (state, acknowledge) = (queue.replica.state(), queue.options.acknowledge);
     let now = queue.leases.began.elapsed();
-    for (node, attempt, fence) in unheld.look(now, acknowledge, &state, &queue.leases.heartbeats()) {
+    for (node, attempt, fence) in unheld.find_overdue(now, acknowledge, &state, &queue.leases.heartbeats()) {
         let reason = format!("the node did not start it within {acknowledge:?}");
         let command = Command::from(domain::Unplace { attempt, fence, reason });
         match stop.run_until_cancelled(queue.replica.propose(command)).await {
             Some(Ok(reply)) => {
                 // Whatever prevents the node from starting this attempt would also prevent the next one.
-                let rest = queue.leases.with_table(|table, now| table.rest(node, now));
+                let rest = queue.leases.with_table(|table, now| table.start_cooldown(node, now));
                 tracing::warn!(%attempt, %node, ?reply, ?rest, "node did not acknowledge a placement");
             }
             Some(Err(error)) => {
@@ -133,7 +140,7 @@ async fn revoke_unacknowledged(queue: &QueueContext, unheld: &mut Unheld, stop: 
 
 async fn end_stranded_reservations(queue: &QueueContext, stop: &CancellationToken) {
     let state = queue.replica.state();
-    for end in queue.leases.with_table(|table, now| table.stranded(&state, now)) {
+    for end in queue.leases.with_table(|table, now| table.stranded_reservations(&state, now)) {
         let (job, node) = (end.job, end.node);
         match stop.run_until_cancelled(queue.replica.propose(end.into())).await {
             Some(Ok(reply)) => {
@@ -159,7 +166,7 @@ mod tests {
         let confirmed = Instant::now().checked_sub(ago).ok_or("this machine has only just started")?;
         // This leader has led for longer than a lease without another confirmation.
         let leases = Leases::new(1, ago, confirmed);
-        assert_eq!(leases.renew(NODE, BOOT, Vec::new(), 1), Err(NotRenewed::NotLeader));
+        assert_eq!(leases.renew(NODE, BOOT, Vec::new(), 1), Err(RenewError::NotLeader));
         leases.confirm(Instant::now() + LEASE);
         assert!(leases.renew(NODE, BOOT, Vec::new(), 1).is_ok());
         let granted = Leases::new(1, LEASE, confirmed).renew(NODE, BOOT, Vec::new(), 1);

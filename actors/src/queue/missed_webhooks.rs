@@ -12,8 +12,8 @@ use common::Backoff;
 use domain::{Fence, Repo, RepoId, StatusApi};
 use expansion::contexts::urls::name_at_forge;
 use forge::Forge;
-use forge::missed::{Attempts, Hooks, next_page, own_hook};
-use forge::status::{Next, Request};
+use forge::missed::{DeliveryHistory, Hooks, find_own_hook, next_page};
+use forge::status::{Request, RetryDecision};
 use ractor::ActorProcessingErr;
 use secrets::Purpose;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -47,7 +47,7 @@ struct RepoCheck {
 }
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let client = ForgeClient::new(queue.options.outbox.patience)?;
+    let client = ForgeClient::new(queue.options.outbox.timeout)?;
     let interval = queue.options.missed_every;
     // Frequent enough for a forge that asks for a short pause, as GitLab does after five requests in a
     // minute.
@@ -131,7 +131,7 @@ async fn resend_missed(
         )
     };
     let (list, _) = fetch(client, &hooks, list).await?;
-    let hook = own_hook(&list, repo.name.as_str(), &options.base_url).ok_or_else(none)?;
+    let hook = find_own_hook(&list, repo.name.as_str(), &options.base_url).ok_or_else(none)?;
     let attempts = fetch_attempts(client, &hooks, hook, check.checked_up_to).await?;
     let newest = attempts.range().map_or(0, |(_, newest)| newest);
     let missed = attempts.missed();
@@ -170,8 +170,8 @@ async fn fetch_attempts(
     hooks: &Hooks<'_>,
     hook: u64,
     settled: u64,
-) -> Result<Attempts, CheckError> {
-    let (mut attempts, mut page) = (Attempts::default(), None);
+) -> Result<DeliveryHistory, CheckError> {
+    let (mut attempts, mut page) = (DeliveryHistory::default(), None);
     for _ in 0..MAX_PAGES {
         let Some(request) = hooks.attempts(hook, page.as_deref()) else { break };
         let (body, link) = fetch(client, hooks, request).await?;
@@ -192,11 +192,11 @@ async fn fetch(
 ) -> Result<(Vec<u8>, Option<String>), CheckError> {
     let (answer, body) = client.fetch(hooks.forge, request).await;
     match answer.next {
-        Next::Done => Ok((body, answer.link)),
-        Next::Again { after_seconds } => {
+        RetryDecision::Done => Ok((body, answer.link)),
+        RetryDecision::Retry { after_seconds } => {
             Err(CheckError::Temporary(answer.why, Duration::from_secs(after_seconds)))
         }
         // A server may echo the token.
-        Next::Never { why } => Err(CheckError::Permanent(why.replace(hooks.token, "***"))),
+        RetryDecision::GiveUp { why } => Err(CheckError::Permanent(why.replace(hooks.token, "***"))),
     }
 }

@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::{BootId, Holding, NodeId, NotRenewed};
+use domain::{BootId, HeldAttempt, NodeId, RenewError};
 
 use crate::gateway::{Answer, Gateway, Outcome, Rejection};
 use crate::replica::SharedReplica;
@@ -109,7 +109,7 @@ impl HeartbeatReceiver {
         replica: &SharedReplica,
         node: NodeId,
         boot: BootId,
-        holdings: Vec<Holding>,
+        holdings: Vec<HeldAttempt>,
         slots: u16,
     ) -> Outcome {
         let leases = self.current().ok_or(Rejection::NotLeader)?;
@@ -117,8 +117,8 @@ impl HeartbeatReceiver {
             return Err(Rejection::NotRegistered);
         }
         let granted = leases.renew(node, boot, holdings, slots).map_err(|why| match why {
-            NotRenewed::Expired => Rejection::NotRegistered,
-            NotRenewed::NotLeader => Rejection::NotLeader,
+            RenewError::Expired => Rejection::NotRegistered,
+            RenewError::NotLeader => Rejection::NotLeader,
         })?;
         // The node may have been lost in the meantime. The next check of leases then drops the one just
         // granted.
@@ -157,6 +157,6 @@ struct QueueContext {
 impl QueueContext {
     /// For commit statuses and notifications, with the cluster's public URL.
     fn notify_settings(&self) -> notify::Settings {
-        self.options.outbox.in_force(&self.replica.state())
+        self.options.outbox.with_cluster_settings(&self.replica.state())
     }
 }

@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::QueueContext;
 use crate::replica::ProposeError;
-use expansion::job_secrets::kept;
-use secrets::{Vault, sealed_with};
+use expansion::job_secrets::stored_secrets;
+use secrets::{Vault, sealing_key_id};
 
 /// Interval between checks for secrets sealed with another key.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -64,15 +64,15 @@ async fn reseal(queue: &QueueContext, unreadable: &mut UnreadableSecrets) -> Res
 /// The next secrets to reseal.
 fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut UnreadableSecrets) -> Vec<Command> {
     let keys = vault.ids();
-    let Some(first) = keys.first().copied().filter(|first| state.nodes_without(*first).is_empty()) else {
+    let Some(first) = keys.first().copied().filter(|first| state.nodes_without_key(*first).is_empty()) else {
         return Vec::new();
     };
     if unreadable.keys != keys {
         *unreadable = UnreadableSecrets { keys, ..UnreadableSecrets::default() };
     }
     let mut found = Vec::new();
-    for kept in kept(state) {
-        let is_old = sealed_with(&kept.sealed.0).is_some_and(|key| key != first);
+    for kept in stored_secrets(state) {
+        let is_old = sealing_key_id(&kept.sealed.0).is_some_and(|key| key != first);
         if !is_old || unreadable.secrets.contains(kept.sealed) {
             continue;
         }
@@ -82,8 +82,8 @@ fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut Unreada
             Ok(Ok(now)) => {
                 let (was, now) = (kept.sealed.clone(), Sealed(now.into()));
                 found.push(match kept.repo {
-                    Some(repo) => Reseal { repo, was, now }.into(),
-                    None => ResealRule { was, now }.into(),
+                    Some(repo) => Reseal { repo, old: was, new: now }.into(),
+                    None => ResealRule { old: was, new: now }.into(),
                 });
             }
             Ok(Err(error)) => {
@@ -107,8 +107,8 @@ mod tests {
     use std::fs;
 
     use domain::{
-        Access, AnnounceKeys, BootId, Capacity, CloneAs, Entry, Labels, NodeFacts, NodeId, PutRule, Reply,
-        RepoId, Resources, Rule, StatusApi, Timestamp,
+        AnnounceKeys, BootId, Capacity, CloneCredential, Entry, ForgeAccess, Labels, NodeId,
+        NodeRegistration, NotificationRule, PutRule, Reply, RepoId, Resources, StatusApi, Timestamp,
     };
 
     use super::*;
@@ -128,7 +128,7 @@ mod tests {
     }
 
     fn node(id: u64) -> Result<Command> {
-        Ok(Command::RegisterNode(NodeFacts {
+        Ok(Command::RegisterNode(NodeRegistration {
             node: NodeId(id),
             name: format!("n{id}").parse()?,
             boot: BootId(1),
@@ -149,7 +149,10 @@ mod tests {
             token: seal(Purpose::Statuses, "status")?,
         };
         let put = Command::from(domain::PutRepo {
-            access: Access { clone: CloneAs::Token(seal(Purpose::Fetching, "clone")?), status: Some(status) },
+            access: ForgeAccess {
+                clone: CloneCredential::Token(seal(Purpose::Fetching, "clone")?),
+                status: Some(status),
+            },
             approve_forks: true,
             ..domain::PutRepo::new(
                 RepoId(1),
@@ -176,8 +179,14 @@ mod tests {
             (notify::Settings { vault: old, ..Default::default() }, notify::new_secret());
         let target = settings.webhook_target("chat", "https://h/chat", &secret)?;
         let (repos, branches) = Default::default();
-        let rule =
-            Rule { repos, branches, pull_requests: false, on_failure: true, on_recovery: true, target };
+        let rule = NotificationRule {
+            repos,
+            branches,
+            pull_requests: false,
+            on_failure: true,
+            on_recovery: true,
+            target,
+        };
         done(&mut state, PutRule { name: "chat".into(), rule });
         done(&mut state, AnnounceKeys { node: NodeId(1), keys: both.ids() });
         assert_eq!(reseal_commands(&both, &state, &mut unreadable), [], "the other node may not have it");
@@ -187,7 +196,7 @@ mod tests {
         commands.into_iter().for_each(|command| done(&mut state, command));
         assert_eq!(reseal_commands(&both, &state, &mut unreadable), []);
         let opened: Vec<_> =
-            kept(&state).map(|one| new.open(one.name, one.purpose, &one.sealed.0).ok()).collect();
+            stored_secrets(&state).map(|one| new.open(one.name, one.purpose, &one.sealed.0).ok()).collect();
         let wanted = [
             Some("hook"),
             Some("clone"),

@@ -135,7 +135,7 @@ impl RunnerContext {
         if state.release < Release::SECOND {
             return traits.taints.is_empty();
         }
-        state.traits_of(self.options.facts.node) == traits
+        state.node_properties(self.options.facts.node) == traits
     }
 
     /// Why a job that is placed here must not start. A job that has started may go on.
@@ -145,7 +145,7 @@ impl RunnerContext {
             return Some(obstacle.to_string());
         }
         let traits = &self.options.traits;
-        state.trait_mismatch(job, traits).or_else(|| {
+        state.property_mismatch(job, traits).or_else(|| {
             let mut assigned = state.devices.get(&job)?.iter();
             let (kind, id) =
                 assigned.find(|(kind, id)| traits.devices.get(kind).is_none_or(|ids| !ids.contains(id)))?;

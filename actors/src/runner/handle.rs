@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use attempt::work::{Survivor, Work};
-use domain::{AttemptId, DeliveryId, Fence, Holding, Timestamp};
+use domain::{AttemptId, DeliveryId, Fence, HeldAttempt, Timestamp};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -67,9 +67,9 @@ impl Runners {
 
     /// Attempts that have a runner here, including those that have ended but are not reported yet.
     #[must_use]
-    pub fn holdings(&self) -> Vec<Holding> {
+    pub fn holdings(&self) -> Vec<HeldAttempt> {
         let held = self.context.active_runners();
-        held.iter().map(|(id, h)| Holding { job: id.job, number: id.number, fence: h.fence }).collect()
+        held.iter().map(|(id, h)| HeldAttempt { job: id.job, number: id.number, fence: h.fence }).collect()
     }
 
     #[must_use]

@@ -24,12 +24,12 @@ use crate::supervisor::Child;
 use context::RunnerContext;
 use supervisor::RunnerSupervisor;
 
-pub use expansion::delivery::Sources;
+pub use expansion::delivery::WorkflowSources;
 pub use handle::{RunnerStatus, Runners};
 pub use options::Options;
 
 /// The children for this node's supervisor. The heartbeat task starts before the runners, which need its lease.
-pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &Sources) -> Vec<Child> {
+pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowSources) -> Vec<Child> {
     let (heartbeat_arguments, supervisor_arguments) =
         ((runners.clone(), gateway.clone()), (runners.clone(), sources.clone()));
     let (watched_runners, work) = (runners.clone(), Arc::clone(&runners.context.work));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{NodeFacts, NodeTraits};
+use domain::{NodeProperties, NodeRegistration};
 
 use crate::fitness::Fitness;
 
@@ -12,9 +12,9 @@ use crate::fitness::Fitness;
 #[derive(Debug, Clone)]
 pub struct Options {
     /// What this node tells the cluster about itself when it registers.
-    pub facts: NodeFacts,
+    pub facts: NodeRegistration,
     /// What this node announces after it has registered.
-    pub traits: Arc<NodeTraits>,
+    pub traits: Arc<NodeProperties>,
     pub fitness: Fitness,
     /// Directory with one subdirectory per attempt.
     pub attempts: PathBuf,

@@ -15,7 +15,7 @@ use attempt::work::{Survivor, SurvivorsError};
 use domain::{AttemptId, ClusterState, Progress};
 use faults::{Bug, Point};
 use ractor::ActorProcessingErr;
-use storage::artifacts::remembered;
+use storage::artifacts::recorded_uploads;
 use storage::blobs::{Blobs, is_old};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -87,7 +87,7 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
     found.logs.retain(|attempt| !keep.contains(attempt) && !state.attempts.contains(attempt));
     let options = std::sync::Arc::clone(&context.options);
     blocking("remove what attempts have left", move || {
-        options.storage.spare_used(&state, &mut found.blobs);
+        options.storage.exclude_used(&state, &mut found.blobs);
         remove(&options.attempts, &options.storage.parts().blobs, &options.reaper, &found)
     })
     .await
@@ -114,10 +114,10 @@ async fn clean(runners: &Runners, state: &ClusterState, left: &[Survivor]) {
 /// Lists old logs and blobs, except blobs of running attempts and of results that are not reported yet.
 /// Blocking.
 fn find_old(attempts: &Path, store: &Blobs, options: &Options) -> io::Result<OldFiles> {
-    let mut blobs = store.old(options.min_age)?;
+    let mut blobs = store.older_than(options.min_age)?;
     // Read this before the stored results: an attempt's blobs are removed from here only after its result
     // names them.
-    for digest in remembered(attempts)? {
+    for digest in recorded_uploads(attempts)? {
         blobs.remove(&digest);
     }
     let (results, unread) = report::read_stored(attempts)?;

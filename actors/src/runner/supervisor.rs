@@ -6,7 +6,7 @@ use attempt::report;
 use attempt::work::{AttemptResult, Survivor};
 use domain::{AttemptId, AttemptReport, DeliveryId, Fence, JobState, Outcome};
 use expansion::clock;
-use expansion::delivery::Sources;
+use expansion::delivery::WorkflowSources;
 use faults::Point;
 use metrics::{counter, gauge};
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -25,13 +25,13 @@ pub(super) struct RunnerSupervisor;
 
 pub(super) struct Arguments {
     pub runners: Runners,
-    pub sources: Sources,
+    pub sources: WorkflowSources,
     pub backlog: Backlog,
 }
 
 pub(super) struct State {
     runners: Runners,
-    sources: Sources,
+    sources: WorkflowSources,
     tasks: Tasks<SupervisorMessage>,
     attempts: HashMap<ActorId, AttemptId>,
     expanding: BTreeSet<DeliveryId>,

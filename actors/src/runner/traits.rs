@@ -5,17 +5,17 @@
 
 use std::sync::Arc;
 
-use domain::{AnnounceTraits, NodeFacts};
+use domain::{AnnounceTraits, NodeRegistration};
 use ractor::ActorProcessingErr;
 
 use super::context::RunnerContext;
 
 pub(super) async fn announce(context: RunnerContext) -> Result<(), ActorProcessingErr> {
     context.until_announcements_are_accepted().await?;
-    let NodeFacts { node, boot, .. } = context.options.facts;
+    let NodeRegistration { node, boot, .. } = context.options.facts;
     let traits = &context.options.traits;
     loop {
-        if context.replica.state().traits_of(node) != traits
+        if context.replica.state().node_properties(node) != traits
             && context
                 .announce("traits", AnnounceTraits { node, boot, traits: Arc::clone(traits) }.into())
                 .await

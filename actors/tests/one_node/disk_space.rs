@@ -1,6 +1,6 @@
 //! Tests that deleting a workspace holds no slot, with real attempts as plain processes.
 
-use attempt::Containers;
+use attempt::ContainerWork;
 use attempt::work::{Survivor, SurvivorsError, Task, Work};
 use containers::{Executor, FakeExecutor, init_binary};
 use futures::future::BoxFuture;
@@ -9,7 +9,7 @@ use super::*;
 use crate::support::rig::{Rig, new_run, run, spec};
 
 /// Attempts on a disk that takes for ever to delete in the background.
-struct SlowDisk(Containers);
+struct SlowDisk(ContainerWork);
 
 impl Work for SlowDisk {
     fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use actors::replica::Replica;
 use domain::{
-    ClusterState, Command, DeliveryId, Event, EventKind, NodeId, PutRule, Reply, Rule, RuleRecord, Target,
-    limits,
+    ClusterState, Command, DeliveryId, Event, EventKind, NodeId, NotificationRule, NotificationTarget,
+    PutRule, Reply, RuleRecord, limits,
 };
-use expansion::published::Rules;
+use expansion::published::ActionRules;
 use fixtures::{GitServer, MailServer, Webhook, WebhookServer};
 use notify::{MailSettings, Mailer, Settings};
 use secrets::Vault;
@@ -45,10 +45,10 @@ impl World {
             base_url: "https://ci.example.com".to_owned(),
             vault: Vault::read(&dir.path().join("key")).unwrap(),
             mailer: Some(Mailer::new(&of_mail).unwrap()),
-            patience: PATIENCE * 10,
+            timeout: PATIENCE * 10,
         };
         let state = (NodeId(1), OneCopy::led_by(NodeId(1)));
-        let node = start_on(dir.path(), false, Rules::default(), state, settings.clone()).await;
+        let node = start_on(dir.path(), false, ActionRules::default(), state, settings.clone()).await;
         node.raise_release().await;
         let (git, commit) = repository(&node, &workflow("exit 1"));
         accept(&node, DeliveryId(1), commit);
@@ -56,10 +56,16 @@ impl World {
         Self { node, settings, git, mail, dir }
     }
 
-    fn rule(&self, name: &str, target: Target) {
+    fn rule(&self, name: &str, target: NotificationTarget) {
         let (repos, branches) = (Vec::new(), vec!["main".to_owned()]);
-        let rule =
-            Rule { repos, branches, pull_requests: false, on_failure: true, on_recovery: true, target };
+        let rule = NotificationRule {
+            repos,
+            branches,
+            pull_requests: false,
+            on_failure: true,
+            on_recovery: true,
+            target,
+        };
         assert_eq!(self.node.copy.apply(PutRule { name: name.into(), rule }.into()), Reply::Done);
     }
 
@@ -150,7 +156,8 @@ async fn next_leader_repeats_a_message_that_had_no_answer() {
         runs: copy.state().runs.iter().map(|(id, _)| *id).collect(),
     }));
     world.node =
-        start_on(world.dir.path(), false, Rules::default(), (NodeId(1), copy), world.settings.clone()).await;
+        start_on(world.dir.path(), false, ActionRules::default(), (NodeId(1), copy), world.settings.clone())
+            .await;
     assert_eq!(world.drained("chat").await.dropped, 0);
     let all = received(&chat, 2);
     assert_eq!((&all[0].id, &all[0].body, all.len()), (&all[1].id, &all[1].body, 2));
@@ -163,7 +170,7 @@ async fn new_target_is_tried_at_once_and_a_refused_message_delays_only_its_workf
     let _busy = world.webhook("chat", &[Some(429)]);
     world.night().await;
     world.night().await;
-    let dispatch = Event { git_ref: "refs/heads/main".to_owned(), ..Event::of(EventKind::WorkflowDispatch) };
+    let dispatch = Event { git_ref: "refs/heads/main".to_owned(), ..Event::new(EventKind::WorkflowDispatch) };
     expanded(&world.node, 2, dispatch, "missing.yml").await;
     world.node.copy.until("the receiver has refused", has_error).await;
     let chat = world.webhook("chat", &[]);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// A server with the repository `acme/tools`, which has an action of each kind, tagged `v1`.
-fn actions() -> (GitServer, Rules) {
+fn actions() -> (GitServer, ActionRules) {
     let server = GitServer::start("on: push\n").unwrap();
     let greet = "inputs: {who: {default: nobody}}\nruns: {using: node20, pre: pre.js, main: main.js, post: post.js}\n";
     let main = "const fs = require('fs');\nconsole.log(`hello ${process.env.INPUT_WHO}, ${process.env.STATE_mood}`);\nfs.appendFileSync(process.env.GITHUB_OUTPUT, 'said=hello\\n');\n";
@@ -27,7 +27,7 @@ fn actions() -> (GitServer, Rules) {
     std::fs::create_dir(root.join("acme")).unwrap();
     std::os::unix::fs::symlink("../demo", root.join("acme/tools")).unwrap();
     let source = server.url().trim_end_matches("/demo").to_owned();
-    (server, Rules { source, ..Rules::default() })
+    (server, ActionRules { source, ..ActionRules::default() })
 }
 
 /// Pushes a workflow whose job has these steps. Returns its output.

@@ -13,13 +13,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use actors::replica::{Leadership, NodeAddress, ProposeError, Replica, SharedReplica};
 use attempt::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 use domain::{
-    AttemptId, ClusterState, Command, Condition, Contents, Effect, Entry, Fence, JobId, LogIndex, NewJob,
-    NewRun, NodeId, Outcome, Policy, PutPolicy, RaiseRelease, Release, Reply, Requirements, Reserve,
+    AttemptId, ClusterState, Command, Condition, Effect, Entry, Fence, JobId, LogIndex, NewJob, NewRun,
+    NodeContents, NodeId, Outcome, Policy, PutPolicy, RaiseRelease, Release, Reply, Requirements, Reserve,
     Resources, RunId, SpecBytes, Timestamp,
 };
 use futures::future::BoxFuture;
 use replication::ClusterStorage;
-use replication::bulk::{FetchError, Peers, Shelf, Wanted};
+use replication::bulk::{BulkRequest, BulkService, FetchError, Peers};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -40,10 +40,10 @@ pub fn submission(id: u128, labels: &[&str]) -> Command {
         labels: labels.iter().copied().collect(),
         resources: Resources { cpu_millis: 100, memory_mib: 10 },
         priority: 0,
-        retry: domain::Retry::of_losses(3),
+        retry: domain::Retry::only_on_loss(3),
         ..NewJob::named("job")
     };
-    let run = NewRun::of(RunId(id), "x", vec![job], vec![SpecBytes(Arc::from([1u8]))]);
+    let run = NewRun::new(RunId(id), "x", vec![job], vec![SpecBytes(Arc::from([1u8]))]);
     Command::from(domain::SubmitRun {
         key: String::new(),
         digest: [0; 32],
@@ -108,7 +108,7 @@ impl Shelves {
         dir: &Path,
         logs: LogStore,
     ) -> ClusterStorage {
-        let storage = ClusterStorage::new(replication::Parts {
+        let storage = ClusterStorage::new(replication::StorageParts {
             node,
             replica,
             blobs: Blobs::new(dir.join("blobs")),
@@ -125,7 +125,7 @@ impl Shelves {
 }
 
 impl Peers for Shelves {
-    fn fetch(&self, node: NodeId, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+    fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         Box::pin(async move {
             if self.away.load(Ordering::Relaxed) {
                 return Err(FetchError::Broken("it is away".to_owned()));
@@ -250,7 +250,7 @@ pub struct Bench {
     pub begun: Mutex<HashMap<AttemptId, Begun>>,
     pub cleaned: Mutex<Vec<AttemptId>>,
     pub panics: Mutex<bool>,
-    pub contents: Mutex<Contents>,
+    pub contents: Mutex<NodeContents>,
     /// How often the contents were listed.
     pub listings: watch::Sender<u32>,
 }
@@ -307,7 +307,7 @@ impl Work for BenchWork {
         Box::pin(std::future::ready(()))
     }
 
-    fn contents(&self) -> BoxFuture<'_, Option<Contents>> {
+    fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {
         self.0.listings.send_modify(|count| *count += 1);
         Box::pin(std::future::ready(Some(self.0.contents.lock().unwrap().clone())))
     }

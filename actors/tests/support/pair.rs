@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use actors::replica::Replica;
 use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task, Work};
-use attempt::{Containers, Options};
+use attempt::{ContainerWork, Options};
 use containers::init_binary;
-use containers::{DockerExecutor, Executor, FakeExecutor, Found};
+use containers::{DockerExecutor, Executor, FakeExecutor, ListedContainer};
 use domain::{
-    Action, AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind,
-    Fence, JobId, JobSpec, Labels, Native, NewJob, NewRun, NodeFacts, NodeId, Placement, Progress, RepoId,
-    Resources, RunId, Sealed, SpecBytes, StepSpec,
+    Action, AttemptId, AttemptReport, BootId, BuiltinAction, Capacity, Command, DeliveryId, DeliveryState,
+    Event, EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeId, NodeRegistration, Placement,
+    Progress, RepoId, Resources, RunId, Sealed, SpecBytes, StepSpec,
 };
 use futures::StreamExt;
 use git::Mirrors;
@@ -43,7 +43,7 @@ pub struct Node {
     pub logs: LogStore,
     pub blobs: Blobs,
     pub storage: ClusterStorage,
-    pub work: Containers,
+    pub work: ContainerWork,
 }
 
 pub struct Pair {
@@ -115,7 +115,7 @@ pub fn event(kind: EventKind, git_ref: &str, base_ref: &str) -> Event {
         base_ref: base_ref.to_owned(),
         commit: "c".repeat(40),
         sender: "ada".to_owned(),
-        ..Event::of(kind)
+        ..Event::new(kind)
     }
 }
 
@@ -125,7 +125,7 @@ pub fn run(script: &str) -> StepSpec {
     StepSpec { action, ..StepSpec::default() }
 }
 
-pub fn native(what: Native, with: &[(&str, &str)]) -> StepSpec {
+pub fn native(what: BuiltinAction, with: &[(&str, &str)]) -> StepSpec {
     let with = with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     StepSpec { action: Action::Native { what, with, version: 0.into() }, ..StepSpec::default() }
 }
@@ -152,7 +152,7 @@ impl Pair {
     /// Ends a rolling upgrade. Until then, nodes store only what the first release can read.
     pub fn upgrade(&self) {
         self.copy.apply(domain::RaiseRelease { to: domain::Release::SECOND }.into());
-        assert!(self.copy.state().keeps_copies());
+        assert!(self.copy.state().replicates_blobs());
     }
 
     /// Submits a run with these jobs and starts none of them.
@@ -178,13 +178,13 @@ impl Pair {
         let resources = Resources { cpu_millis: 500, memory_mib: 128 };
         let job = |at: usize| NewJob {
             resources,
-            retry: domain::Retry::of_losses(3),
+            retry: domain::Retry::only_on_loss(3),
             spec: u16::try_from(at).unwrap(),
             ..NewJob::named(&format!("job{at}"))
         };
         let jobs = (0..specs.len()).map(job).collect();
         let encoded = |spec: &JobSpec| SpecBytes(codec::encode(spec).unwrap().into());
-        let runs = vec![NewRun::of(run, "x", jobs, specs.iter().map(encoded).collect())];
+        let runs = vec![NewRun::new(run, "x", jobs, specs.iter().map(encoded).collect())];
         let commit = "c".repeat(40);
         self.copy.apply(Command::from(domain::ExpandDelivery {
             delivery,
@@ -278,7 +278,7 @@ impl Pair {
         String::from_utf8_lossy(&bytes.collect::<Vec<_>>().await.concat()).into_owned()
     }
 
-    pub async fn containers(&self, node: usize) -> Vec<Found> {
+    pub async fn containers(&self, node: usize) -> Vec<ListedContainer> {
         self.nodes[node].executor.list().await.unwrap()
     }
 }
@@ -291,7 +291,7 @@ impl Node {
             Kind::Processes => Arc::new(FakeExecutor::new(init)),
             Kind::Containers => Arc::new(DockerExecutor::connect(id, init).unwrap()),
         };
-        copy.apply(Command::RegisterNode(NodeFacts {
+        copy.apply(Command::RegisterNode(NodeRegistration {
             node: id,
             name: format!("n{n}").parse().unwrap(),
             boot: BootId(n),
@@ -313,7 +313,7 @@ impl Node {
     }
 }
 
-fn unmade(dir: &std::path::Path, storage: &ClusterStorage, executor: &Arc<dyn Executor>) -> Containers {
+fn unmade(dir: &std::path::Path, storage: &ClusterStorage, executor: &Arc<dyn Executor>) -> ContainerWork {
     let options = Options {
         node: storage.parts().node,
         name: "n1".parse().unwrap(),
@@ -333,5 +333,5 @@ fn unmade(dir: &std::path::Path, storage: &ClusterStorage, executor: &Arc<dyn Ex
         public_url: "https://ci.example".to_owned(),
     };
     let mirrors = Mirrors::new(dir.join("mirrors"), PATIENCE * 10);
-    Containers::new(options, storage.clone(), Arc::clone(executor), mirrors)
+    ContainerWork::new(options, storage.clone(), Arc::clone(executor), mirrors)
 }

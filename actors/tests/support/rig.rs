@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task};
-use attempt::{Containers, DeviceKind, Options};
+use attempt::{ContainerWork, DeviceKind, Options};
 use containers::init_binary;
-use containers::{ContainerId, Device, DockerExecutor, Executor, FakeExecutor, FoundState};
+use containers::{ContainerId, Device, DockerExecutor, Executor, FakeExecutor, ListedState};
 use domain::{
     Action, AnnounceTraits, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event,
-    EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeFacts, NodeId, NodeTraits, Outcome,
-    Placement, RepoId, Requirements, Resources, RunId, Sealed, SpecBytes, StepSpec,
+    EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeId, NodeProperties, NodeRegistration,
+    Outcome, Placement, RepoId, Requirements, Resources, RunId, Sealed, SpecBytes, StepSpec,
 };
 use expansion::job_secrets::JobSecrets;
 use futures::StreamExt;
@@ -44,7 +44,7 @@ pub struct Rig {
     pub copy: Arc<OneCopy>,
     pub logs: LogStore,
     pub executor: Arc<dyn Executor>,
-    pub work: Containers,
+    pub work: ContainerWork,
     pub attempt: AttemptId,
     pub fence: Fence,
     /// The node's lease. Initially an hour.
@@ -92,13 +92,13 @@ pub fn spec(steps: Vec<StepSpec>) -> JobSpec {
 
 pub fn new_run(run: RunId, spec: &JobSpec) -> NewRun {
     let resources = Resources { cpu_millis: 500, memory_mib: 64 };
-    let job = NewJob { resources, retry: domain::Retry::of_losses(3), ..NewJob::named("job") };
+    let job = NewJob { resources, retry: domain::Retry::only_on_loss(3), ..NewJob::named("job") };
     let spec = SpecBytes(codec::encode(spec).unwrap().into());
-    NewRun::of(run, "x", vec![job], vec![spec])
+    NewRun::new(run, "x", vec![job], vec![spec])
 }
 
-fn facts(node: NodeId) -> NodeFacts {
-    NodeFacts {
+fn facts(node: NodeId) -> NodeRegistration {
+    NodeRegistration {
         node,
         name: "n1".parse().unwrap(),
         boot: BootId(1),
@@ -174,10 +174,13 @@ impl Rig {
     /// Replaces the attempt with one that has requirements. The state says that the node has one device of each of
     /// the kinds `null` and `removed`, but its configuration has only the first.
     pub fn require(&mut self, spec: &JobSpec, requirements: Requirements, from_fork: bool) {
-        self.copy.apply(Command::RegisterNode(NodeFacts { version: "0.2.0".to_owned(), ..facts(self.node) }));
+        self.copy.apply(Command::RegisterNode(NodeRegistration {
+            version: "0.2.0".to_owned(),
+            ..facts(self.node)
+        }));
         raise_release(&self.copy);
         let devices = ["null", "removed"].map(|kind| (kind.into(), ["0".into()].into())).into();
-        let traits = Arc::new(NodeTraits { devices, ..NodeTraits::default() });
+        let traits = Arc::new(NodeProperties { devices, ..NodeProperties::default() });
         self.copy.apply(AnnounceTraits { node: self.node, boot: BootId(1), traits }.into());
         self.deliver("https://git.example/demo".to_owned(), spec, requirements, from_fork);
     }
@@ -192,7 +195,7 @@ impl Rig {
             sender: "ada".to_owned(),
             title: "change".to_owned(),
             from_fork,
-            ..Event::of(EventKind::Push)
+            ..Event::new(EventKind::Push)
         };
         self.copy.apply(Command::from(domain::PutRepo::new(
             repo,
@@ -240,7 +243,7 @@ impl Rig {
         executor: &Arc<dyn Executor>,
         logs: &LogStore,
         grace: Duration,
-    ) -> Containers {
+    ) -> ContainerWork {
         let devices = [("0".into(), Device::Path("/dev/null".to_owned()))].into();
         let options = Options {
             node,
@@ -264,7 +267,7 @@ impl Rig {
         let storage =
             Arc::<crate::support::Shelves>::default().add(node, Arc::clone(copy) as _, dir, logs.clone());
         let mirrors = Mirrors::new(dir.join("mirrors"), PATIENCE * 10);
-        Containers::new(options, storage, Arc::clone(executor), mirrors)
+        ContainerWork::new(options, storage, Arc::clone(executor), mirrors)
     }
 
     /// Gives these secrets to the node's jobs.
@@ -358,7 +361,7 @@ impl Rig {
         tokio::time::timeout(PATIENCE, looked).await.unwrap();
     }
 
-    pub async fn containers(&self) -> Vec<(ContainerId, FoundState)> {
+    pub async fn containers(&self) -> Vec<(ContainerId, ListedState)> {
         self.executor.list().await.unwrap().into_iter().map(|found| (found.id, found.state)).collect()
     }
 }

@@ -20,7 +20,7 @@ use storage::blobs::{Blobs, ByteStream, Source};
 use storage::logs::LogStore;
 use tokio::runtime::Handle;
 
-use crate::surviving::Surviving;
+use crate::surviving::AvailableOutput;
 
 const LOG_PREFIX: &str = "logs/";
 const SEALED_SUFFIX: &str = ".sealed";
@@ -49,7 +49,7 @@ pub struct MissingData {
 
 /// The logs and files in a backup.
 #[derive(Debug, Clone, Serialize)]
-pub struct Beside {
+pub struct BackupBlobs {
     /// Number of logs.
     pub logs: u64,
     /// Number of blobs of artifacts and caches.
@@ -58,10 +58,10 @@ pub struct Beside {
     pub missing: Vec<MissingData>,
 }
 
-impl Beside {
+impl BackupBlobs {
     /// None if the backup has only the state.
     #[must_use]
-    pub fn of(contents: &Contents) -> Option<Self> {
+    pub fn from_contents(contents: &Contents) -> Option<Self> {
         let missing = serde_json::from_slice(contents.text(MISSING_PART)?).ok()?;
         let count = |kind| contents.parts.iter().filter(|part| part.name.starts_with(kind)).count() as u64;
         Some(Self { logs: count(LOG_PREFIX), files: count(FILE_PREFIX), missing })
@@ -84,7 +84,7 @@ pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut 
                 sealed.insert(blob);
                 packer.add(
                     &format!("{LOG_PREFIX}{id}{SEALED_SUFFIX}"),
-                    state.places(&blob.digest),
+                    state.copy_locations(&blob.digest),
                     storage.read(blob, 0..blob.size),
                 )?;
             }
@@ -95,9 +95,9 @@ pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut 
             }
         }
     }
-    let origins: BTreeMap<_, _> = state.files_and_caches().map(|(blob, node)| (blob, origin(node))).collect();
+    let origins: BTreeMap<_, _> = state.legacy_blobs().map(|(blob, node)| (blob, origin(node))).collect();
     for blob in state.used_blobs().collect::<BTreeSet<_>>().difference(&sealed) {
-        let places = match (state.places(&blob.digest), origins.get(blob)) {
+        let places = match (state.copy_locations(&blob.digest), origins.get(blob)) {
             ([], Some(maker)) => maker,
             (places, _) => places,
         };
@@ -183,8 +183,8 @@ impl<W: Write> Packer<'_, W> {
 }
 
 /// The logs and the complete blobs in a backup. Blocking.
-pub fn surviving(backup: &Backup) -> io::Result<Surviving> {
-    let (mut found, mut piece) = (Surviving::default(), vec![0; BUFFER_BYTES]);
+pub fn list_output(backup: &Backup) -> io::Result<AvailableOutput> {
+    let (mut found, mut piece) = (AvailableOutput::default(), vec![0; BUFFER_BYTES]);
     for part in &backup.contents().parts {
         if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(attempt) {
             found.logs.insert(attempt);

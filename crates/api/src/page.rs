@@ -9,9 +9,9 @@ use super::problem::Problem;
 use super::request::Request;
 
 /// Default number of entries in a page.
-pub const DEFAULT: usize = 50;
+pub const DEFAULT_LIMIT: usize = 50;
 /// Maximum number of entries in a page.
-pub const MAX: usize = 500;
+pub const MAX_LIMIT: usize = 500;
 
 /// The page that a request asks for.
 #[derive(Debug, Clone, Copy)]
@@ -28,9 +28,12 @@ impl<K: std::str::FromStr<Err: std::fmt::Display>> PageRequest<K> {
     /// # Errors
     /// `Invalid`, naming `limit` or `cursor`.
     pub fn from_request(request: &Request) -> Result<Self, Problem> {
-        let limit = request.param::<usize>("limit")?.unwrap_or(DEFAULT);
-        if !(1..=MAX).contains(&limit) {
-            return Err(Problem::invalid("limit", format!("{limit} is out of range, expected 1 to {MAX}")));
+        let limit = request.param::<usize>("limit")?.unwrap_or(DEFAULT_LIMIT);
+        if !(1..=MAX_LIMIT).contains(&limit) {
+            return Err(Problem::invalid(
+                "limit",
+                format!("{limit} is out of range, expected 1 to {MAX_LIMIT}"),
+            ));
         }
         Ok(Self { limit, cursor: request.param("cursor")? })
     }

@@ -21,7 +21,7 @@ const MAX_OBJECTS: usize = 22_000;
 
 /// Limits the memory used by the bodies of all requests except webhooks.
 #[must_use]
-pub fn room() -> Arc<Semaphore> {
+pub fn body_memory_budget() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(MAX_BODY_MEMORY))
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::gateway;
-use domain::{Absences, Command, JobId, Refusal, Reply, Right, RunId, RunKey, settings};
+use domain::{Command, JobId, Refusal, Reply, Right, RunId, RunKey, UnavailableNodes, settings};
 use expansion::clock::now;
 use raft_store::{Space, Store};
 use secrets::Vault;
@@ -32,17 +32,17 @@ pub struct Api {
     /// Limits for requests.
     pub http: config::Http,
     /// Limits the memory used by webhook bodies being read: one permit for each byte.
-    pub hook_room: Arc<Semaphore>,
+    pub hook_memory: Arc<Semaphore>,
     /// Limits the webhooks that are parsed at the same time.
     pub hook_readers: Arc<Semaphore>,
     /// Limits the memory used by the bodies of all other requests: one permit for each byte.
-    pub body_room: Arc<Semaphore>,
+    pub body_memory: Arc<Semaphore>,
     /// Limits of the queue.
     pub queue: config::Queue,
     /// Logs, artifacts and caches.
     pub storage: replication::ClusterStorage,
     /// Health of this node's actors.
-    pub actors: actors::health::Board,
+    pub actors: actors::health::StatusBoard,
     /// Health of the cluster.
     pub health: crate::health::Monitor,
     /// Sends requests to other nodes.
@@ -126,7 +126,7 @@ impl Api {
     }
 
     pub(crate) fn max_open_jobs(&self) -> u32 {
-        let agreed = self.store.state().agreed(&settings::MAX_OPEN_JOBS);
+        let agreed = self.store.state().agreed_setting(&settings::MAX_OPEN_JOBS);
         agreed.map_or(self.queue.max_open_jobs, |agreed| agreed as u32)
     }
 
@@ -181,21 +181,21 @@ impl Api {
     }
 
     /// Asks the leader which nodes get no jobs now. Empty without an answer: the state explains most waits.
-    pub async fn absences(&self) -> Absences {
-        let Some(leader) = self.store.live_leader() else { return Absences::new() };
+    pub async fn absences(&self) -> UnavailableNodes {
+        let Some(leader) = self.store.live_leader() else { return UnavailableNodes::new() };
         let call = async {
             let _permit = ABSENCE_PERMITS.acquire().await;
             self.gateway.call(leader, gateway::Request::Absences).await
         };
         match tokio::time::timeout(LEADER_TIMEOUT, call).await {
             Ok(Ok(gateway::Answer::Absences(absences))) => absences,
-            _ => Absences::new(),
+            _ => UnavailableNodes::new(),
         }
     }
 
     /// None if the job does not exist.
     pub async fn explain_job(&self, queries: &Queries, id: JobId) -> Result<Option<WhyView>, Problem> {
-        let absences = if queries.is_queued(id) { self.absences().await } else { Absences::new() };
+        let absences = if queries.is_queued(id) { self.absences().await } else { UnavailableNodes::new() };
         queries.scan(move |queries| queries.why_view(id, now(), absences)).await
     }
 }

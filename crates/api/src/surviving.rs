@@ -10,13 +10,13 @@ use storage::logs::LogStore;
 
 /// The output that a backup or a disk has.
 #[derive(Debug, Default)]
-pub struct Surviving {
+pub struct AvailableOutput {
     pub blobs: BTreeSet<Digest>,
     /// Logs that are not sealed.
     pub logs: BTreeSet<AttemptId>,
 }
 
-impl Surviving {
+impl AvailableOutput {
     /// Adds what a data directory has, which need not exist. Does not check the bytes. Blocking.
     pub fn add_disk(&mut self, state: &ClusterState, data_dir: &Path) -> io::Result<()> {
         let blobs = Blobs::new(data_dir.join("blobs"));
@@ -32,8 +32,9 @@ impl Surviving {
     /// What is neither here nor in the bucket.
     pub fn lost(&self, state: &ClusterState) -> LostOutput {
         let has_blob = |blob: Blob| {
-            self.blobs.contains(&blob.digest) || state.places(&blob.digest).contains(&CopyLocation::Bucket)
+            self.blobs.contains(&blob.digest)
+                || state.copy_locations(&blob.digest).contains(&CopyLocation::Bucket)
         };
-        state.lost_without(has_blob, |id| self.logs.contains(&id))
+        state.output_lost_without(has_blob, |id| self.logs.contains(&id))
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use containers::{Executor, Found};
+use containers::{Executor, ListedContainer};
 use domain::limits::MAX_CONTENTS;
-use domain::{AttemptId, Contents, Fence, RepoId, Run};
+use domain::{AttemptId, Fence, NodeContents, RepoId, Run};
 use expansion::traced::spawn_blocking;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -17,16 +17,16 @@ use crate::disk::trash::Trash;
 use crate::github_app::App;
 use crate::inputs::tokens;
 use crate::node::images::{self, PinnedImages};
-use crate::node::options::{Options, Published, Secrets};
+use crate::node::options::{Options, PublishedActions, SecretSource};
 use crate::node::services::NodeServices;
 use crate::running;
 use crate::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 
 /// Runs attempts in containers. Cheap to clone.
 #[derive(Clone)]
-pub struct Containers(Arc<NodeServices>);
+pub struct ContainerWork(Arc<NodeServices>);
 
-impl Containers {
+impl ContainerWork {
     #[must_use]
     pub fn new(
         options: Options,
@@ -52,14 +52,14 @@ impl Containers {
 
     /// Lets jobs use actions of other repositories. Only the first call has an effect.
     #[must_use]
-    pub fn with_published(self, published: Published) -> Self {
+    pub fn with_published_actions(self, published: PublishedActions) -> Self {
         self.0.published.get_or_init(|| published);
         self
     }
 
     /// Gives jobs tokens of this GitHub App. Only the first call has an effect.
     #[must_use]
-    pub fn with_app(self, app: App) -> Self {
+    pub fn with_github_app(self, app: App) -> Self {
         self.0.github_app.get_or_init(|| app);
         self
     }
@@ -67,14 +67,14 @@ impl Containers {
     /// Sets where jobs get their secrets from. Call once, before the first attempt. Without it, jobs have no
     /// secrets.
     #[must_use]
-    pub fn with_secrets(self, secrets: Secrets) -> Self {
+    pub fn with_secrets(self, secrets: SecretSource) -> Self {
         let first = self.0.secrets.set(secrets).is_ok();
         debug_assert!(first, "secrets come from one place");
         self
     }
 }
 
-impl Work for Containers {
+impl Work for ContainerWork {
     fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
         running::run(Arc::clone(&self.0), task).boxed()
     }
@@ -99,7 +99,7 @@ impl Work for Containers {
         .boxed()
     }
 
-    fn contents(&self) -> BoxFuture<'_, Option<Contents>> {
+    fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {
         contents(&self.0).boxed()
     }
 }
@@ -108,7 +108,7 @@ impl Work for Containers {
 async fn survivors(node: &NodeServices) -> Result<Vec<Survivor>, SurvivorsError> {
     let failed = |why: String| SurvivorsError { why };
     let containers = node.executor.list().await.map_err(|e| failed(e.to_string()))?;
-    let of = |c: Found| Survivor { attempt: c.attempt, fence: c.fence, slot: c.slot };
+    let of = |c: ListedContainer| Survivor { attempt: c.attempt, fence: c.fence, slot: c.slot };
     let mut found: Vec<_> = containers.into_iter().map(of).collect();
     let root = node.options.attempts.clone();
     let prepared = spawn_blocking(move || directories::list_prepared(&root)).await;
@@ -141,19 +141,19 @@ async fn tidy(node: &NodeServices, slots: u16) {
         let of_it = |run: &Run| run.repo == Some(repo) && run.outcome.is_none();
         state.repos.contains(&repo) || state.runs.iter().any(|(_, run)| of_it(run))
     };
-    if let Some(sidecars) = node.executor.beside()
+    if let Some(sidecars) = node.executor.sidecars()
         && let Err(error) = sidecars.forget_volumes(&used).await
     {
         tracing::warn!(%error, "cannot remove volumes of deleted repositories");
     }
-    match node.mirrors.forget(used).await {
+    match node.mirrors.remove_unused(used).await {
         Ok(repos) if repos.is_empty() => {}
         Ok(repos) => tracing::info!(?repos, "removed mirrors of deleted repositories"),
         Err(error) => tracing::warn!(%error, "cannot remove mirrors of deleted repositories"),
     }
 }
 
-async fn contents(node: &NodeServices) -> Option<Contents> {
+async fn contents(node: &NodeServices) -> Option<NodeContents> {
     let names = node.executor.images().await;
     let names = names.inspect_err(|error| tracing::debug!(%error, "cannot list images")).ok()?;
     let images = names.iter().filter_map(|name| workflow::image_hint(name)).take(MAX_CONTENTS).collect();
@@ -161,5 +161,5 @@ async fn contents(node: &NodeServices) -> Option<Contents> {
     let sources = spawn_blocking(move || {
         state.repos.iter().map(|(id, _)| *id).filter(|id| mirrors.has(*id)).take(MAX_CONTENTS).collect()
     });
-    Some(Contents { images, sources: sources.await.ok()? })
+    Some(NodeContents { images, sources: sources.await.ok()? })
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use expansion::clock;
 use forge::Forge;
-use forge::status::{Next, Request, next};
-use notify::http::{beginning, check_literal, client, innermost};
+use forge::status::{Request, RetryDecision, classify_response};
+use notify::http::{check_ip_literal, client, read_body_prefix, root_cause};
 use reqwest::Client;
 
 /// Maximum bytes read of the answer to a status. Enough for the error message.
@@ -23,7 +23,7 @@ pub struct ForgeClient {
 #[derive(Debug)]
 pub struct ForgeResponse {
     /// What to do next.
-    pub next: Next,
+    pub next: RetryDecision,
     /// Why the request must be repeated, if it must.
     pub why: String,
     /// The status code. 0 if the forge did not answer.
@@ -52,8 +52,8 @@ impl ForgeClient {
 
     async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
         let unsent = |next, why| (ForgeResponse { next, why, code: 0, link: None }, Vec::new());
-        if let Err(refused) = check_literal(&request.url).await {
-            let next = Next::Never { why: refused.to_string() };
+        if let Err(refused) = check_ip_literal(&request.url).await {
+            let next = RetryDecision::GiveUp { why: refused.to_string() };
             return unsent(next, String::new());
         }
         let mut sending = match request.method {
@@ -68,13 +68,13 @@ impl ForgeClient {
             Ok(answer) => {
                 let code = answer.status().as_u16();
                 let headers = Headers(answer.headers().clone());
-                let body = beginning(answer, limit).await;
+                let body = read_body_prefix(answer, limit).await;
                 let now = clock::now().0 / 1000;
-                let next = next(forge, code, &headers, &body, now);
+                let next = classify_response(forge, code, &headers, &body, now);
                 let link = forge::Headers::get(&headers, "link").map(str::to_owned);
                 (ForgeResponse { next, why: format!("the server answered {code}"), code, link }, body)
             }
-            Err(error) => unsent(Next::Again { after_seconds: 0 }, innermost(&error)),
+            Err(error) => unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error)),
         }
     }
 }

@@ -7,7 +7,7 @@ use expansion::clock;
 use expansion::contexts::urls;
 use forge::Forge;
 use forge::app::{self, Installation, Permissions, Token};
-use forge::status::{Next, Request};
+use forge::status::{Request, RetryDecision};
 use secrets::SigningKey;
 use serde::de::DeserializeOwned;
 use tokio_util::task::TaskTracker;
@@ -58,14 +58,16 @@ impl App {
         repository: &str,
         wanted: &Permissions,
     ) -> Result<Option<String>, String> {
-        let unsigned = app::unsigned(&self.id, clock::now().0 / 1000);
+        let unsigned = app::jwt_signing_input(&self.id, clock::now().0 / 1000);
         let signature = self.key.sign(&unsigned).ok_or("this machine has no random numbers")?;
-        let jwt = app::signed(&unsigned, &signature);
-        let found =
-            self.request_json::<Installation>(app::installation(&self.api_url, repository, &jwt)).await?;
+        let jwt = app::assemble_jwt(&unsigned, &signature);
+        let found = self
+            .request_json::<Installation>(app::installation_request(&self.api_url, repository, &jwt))
+            .await?;
         let Some(installation) = found else { return Ok(None) };
-        let token =
-            self.request_json::<Token>(installation.token(&self.api_url, repository, wanted, &jwt)).await?;
+        let token = self
+            .request_json::<Token>(installation.token_request(&self.api_url, repository, wanted, &jwt))
+            .await?;
         token
             .map(|token| Some(token.token))
             .ok_or_else(|| "the installation of the GitHub App was just removed".to_owned())
@@ -73,10 +75,10 @@ impl App {
 
     /// Revokes a token in the background. If that fails, it expires an hour after it was made.
     pub(crate) fn revoke(&self, token: &str) {
-        let (client, request) = (self.client.clone(), app::revocation(&self.api_url, token));
+        let (client, request) = (self.client.clone(), app::revocation_request(&self.api_url, token));
         let task = async move {
             let (answer, _) = client.fetch(Forge::GitHub, request).await;
-            if answer.next != Next::Done {
+            if answer.next != RetryDecision::Done {
                 tracing::info!(next = ?answer.next, why = answer.why, "cannot revoke the token of a job; it will expire");
             }
         };
@@ -89,16 +91,16 @@ impl App {
         loop {
             let (answer, body) = self.client.fetch(Forge::GitHub, request.clone()).await;
             match answer.next {
-                Next::Done => {
+                RetryDecision::Done => {
                     return serde_json::from_slice(&body).map(Some).map_err(|error| error.to_string());
                 }
-                Next::Never { .. } if answer.code == 404 => return Ok(None),
-                Next::Never { why } if answer.code == 0 => return Err(why),
-                Next::Never { .. } => {
+                RetryDecision::GiveUp { .. } if answer.code == 404 => return Ok(None),
+                RetryDecision::GiveUp { why } if answer.code == 0 => return Err(why),
+                RetryDecision::GiveUp { .. } => {
                     let text = String::from_utf8_lossy(&body[..body.len().min(MAX_ERROR_BYTES)]);
                     return Err(format!("GitHub answered {}: {text}", answer.code));
                 }
-                Next::Again { .. } => match pauses.next() {
+                RetryDecision::Retry { .. } => match pauses.next() {
                     Some(pause) => tokio::time::sleep(pause).await,
                     None => return Err(answer.why),
                 },

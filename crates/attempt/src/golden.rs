@@ -9,8 +9,8 @@ use domain::{AttemptId, Fence, JobSpec, Outcome};
 use fixtures::golden::{self, file};
 use init::permit::Permit;
 use init::wire::{self, Frame, FrameKind};
-use storage::artifacts::remembered;
-use storage::logs::{self, Content, Listening, LogStore};
+use storage::artifacts::recorded_uploads;
+use storage::logs::{self, Content, FilterSettings, LogStore};
 use tokio::sync::watch;
 use workflow::steps;
 
@@ -42,17 +42,17 @@ fn lay_out(root: &Path) -> io::Result<AttemptDirectory> {
 async fn take_up(root: &Path, directories: &AttemptDirectory) -> std::result::Result<LogPump, logs::Error> {
     let spec: JobSpec = codec::decode(&file("spec").expect("a file"), 1 << 20).expect("a specification");
     let events = plan::max_events(&spec);
-    let given = steps::Given {
+    let given = steps::SequencerInput {
         spec: spec.into(),
         path: "ci.yml".to_owned(),
         workspace: "/workspace".to_owned(),
         actions: String::new(),
         node: String::new(),
         contexts: Vec::new(),
-        facts: Vec::new(),
+        fixed_env: Vec::new(),
         secrets: [].into(),
     };
-    let (driver, listening) = (StepDriver::new(given), Some(Listening::default()));
+    let (driver, listening) = (StepDriver::new(given), Some(FilterSettings::default()));
     let logs = LogStore::new(root.to_owned(), 1 << 20);
     LogPump::open(
         &logs,
@@ -121,7 +121,7 @@ fn attempt_files_of_the_first_release_are_read() -> Result {
     let variables: Vec<(String, String)> =
         stored::read_or_write(&directories.root, stored::VARIABLES, Vec::new())?;
     assert_eq!(variables, [("GREETING".to_owned(), "hello".to_owned())]);
-    assert_eq!(remembered(root.path())?.len(), 1);
+    assert_eq!(recorded_uploads(root.path())?.len(), 1);
     let permit = Permit::decode(file("permit")?.as_slice().try_into()?);
     assert_eq!(permit, Some(Permit { until_ms: 2_658_417, paused_ms: 0 }));
     fs::write(directories.root.join("paused"), "1500 60000")?;

@@ -30,6 +30,6 @@ mod running;
 mod steps;
 pub mod work;
 
-pub use container_work::Containers;
+pub use container_work::ContainerWork;
 pub use node::devices::DeviceKind;
-pub use node::options::{Options, Published, Secrets};
+pub use node::options::{Options, PublishedActions, SecretSource};

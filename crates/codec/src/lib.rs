@@ -137,7 +137,7 @@ pub fn job_spec<T: DeserializeOwned>(state: &ClusterState, job: JobId) -> Result
 
 #[cfg(test)]
 mod tests {
-    use domain::Added;
+    use domain::SinceFormat;
 
     use super::*;
 
@@ -169,13 +169,13 @@ mod tests {
     struct Outer {
         name: String,
         inner: Vec<Inner>,
-        note: Added<2, Option<String>>,
+        note: SinceFormat<2, Option<String>>,
     }
 
     #[derive(Debug, Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
     struct Inner {
         size: u64,
-        color: Added<2, u8>,
+        color: SinceFormat<2, u8>,
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!((old[0], decode::<Outer>(&old, 100)?), (1, outer.clone()));
         assert_eq!(encode(&outer)?, old);
 
-        outer.inner[1].color = Added(9);
+        outer.inner[1].color = SinceFormat(9);
         let new = encode(&outer)?;
         assert_eq!((new[0], decode::<Outer>(&new, 100)?), (2, outer.clone()));
         assert_eq!(encoded_len(&outer)?, new.len() as u64);

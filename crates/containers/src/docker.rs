@@ -44,7 +44,7 @@ use self::classify_error::request_error;
 use self::engine::Engine;
 pub use self::options::DockerOptions;
 pub use self::registries::Registry;
-use super::{Beside, ContainerId, ContainerSpec, Error, Executor, Exit, Found};
+use super::{ContainerId, ContainerSpec, Error, Executor, Exit, ListedContainer, SidecarExecutor};
 
 #[derive(Debug)]
 pub struct DockerExecutor {
@@ -100,7 +100,7 @@ impl DockerExecutor {
 }
 
 impl Executor for DockerExecutor {
-    fn seen(&self, _: &Path, inside: &str) -> PathBuf {
+    fn path_in_job(&self, _: &Path, inside: &str) -> PathBuf {
         PathBuf::from(inside)
     }
 
@@ -138,7 +138,7 @@ impl Executor for DockerExecutor {
         async move { self.engine()?.remove(&id).await }.boxed()
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>> {
         async move { self.engine()?.all().await }.boxed()
     }
 
@@ -151,7 +151,7 @@ impl Executor for DockerExecutor {
         async move { self.engine()?.forget_networks(from).await }.boxed()
     }
 
-    fn guard(&self) -> BoxFuture<'_, Result<(), Error>> {
+    fn ensure_firewall(&self) -> BoxFuture<'_, Result<(), Error>> {
         async move { self.engine()?.guard().await }.boxed()
     }
 
@@ -159,7 +159,7 @@ impl Executor for DockerExecutor {
         async move { self.engine()?.images.names().await }.boxed()
     }
 
-    fn beside(&self) -> Option<&dyn Beside> {
+    fn sidecars(&self) -> Option<&dyn SidecarExecutor> {
         Some(self)
     }
 }

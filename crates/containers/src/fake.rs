@@ -18,7 +18,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
-use super::{ContainerId, ContainerSpec, Error, Executor, Exit, Found, FoundState, Part};
+use super::{ContainerId, ContainerRole, ContainerSpec, Error, Executor, Exit, ListedContainer, ListedState};
 
 /// The control directory's path in a container.
 const CONTROL: &str = "/troupe/";
@@ -144,7 +144,7 @@ fn children(parent: Pid) -> Vec<Pid> {
 }
 
 impl Executor for FakeExecutor {
-    fn seen(&self, directory: &Path, _: &str) -> PathBuf {
+    fn path_in_job(&self, directory: &Path, _: &str) -> PathBuf {
         directory.to_owned()
     }
 
@@ -195,17 +195,17 @@ impl Executor for FakeExecutor {
         futures::future::ready(Ok(())).boxed()
     }
 
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>> {
         let state = |process: &Process| match *process.exit.borrow() {
-            Some(_) => FoundState::Ended,
-            None => FoundState::Running,
+            Some(_) => ListedState::Ended,
+            None => ListedState::Running,
         };
         let processes = self.lock();
-        let found = processes.iter().map(|(id, process)| Found {
+        let found = processes.iter().map(|(id, process)| ListedContainer {
             id: ContainerId(id.clone()),
             attempt: process.attempt,
             fence: process.fence,
-            part: Part::Job,
+            part: ContainerRole::Job,
             slot: None,
             state: state(process),
         });

@@ -1,6 +1,5 @@
 //! Runs the containers of attempts.
 
-pub mod beside;
 mod docker;
 pub mod eviction;
 mod fake;
@@ -8,6 +7,7 @@ pub mod init_binary;
 pub mod options;
 mod reachable;
 pub mod shares;
+pub mod sidecar;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,10 +19,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use beside::{Beside, BesideSpec, Extras, Part};
 pub use docker::{DockerExecutor, DockerOptions, Registry};
 pub use fake::FakeExecutor;
 pub use reachable::Reachable;
+pub use sidecar::{ContainerExtras, ContainerRole, SidecarExecutor, SidecarSpec};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ContainerId(pub String);
@@ -50,7 +50,7 @@ pub struct ContainerSpec {
     /// reachable at `localhost`.
     pub engine: Option<ContainerId>,
     /// Options, volumes and devices that a workflow file asks for.
-    pub extras: Extras,
+    pub extras: ContainerExtras,
     /// The container starts only while this lease holds.
     pub lease: Lease,
 }
@@ -70,7 +70,7 @@ impl Mount {
         Self { from, to: to.into(), read_only: false }
     }
 
-    pub fn readable(from: PathBuf, to: impl Into<String>) -> Self {
+    pub fn read_only(from: PathBuf, to: impl Into<String>) -> Self {
         Self { from, to: to.into(), read_only: true }
     }
 }
@@ -112,18 +112,18 @@ impl Lease {
 
 /// A container of this node, running or not.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct ListedContainer {
     pub id: ContainerId,
     pub attempt: AttemptId,
     pub fence: Fence,
-    pub part: Part,
+    pub part: ContainerRole,
     /// Decides the network. None for executors without networks.
     pub slot: Option<u16>,
-    pub state: FoundState,
+    pub state: ListedState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FoundState {
+pub enum ListedState {
     /// Created but never started: nothing of the attempt has run.
     Created,
     Running,
@@ -185,7 +185,7 @@ pub enum Error {
 
 pub trait Executor: Send + Sync + 'static {
     /// The path at which a job sees `directory`, which is mounted at `inside`.
-    fn seen(&self, directory: &Path, inside: &str) -> PathBuf;
+    fn path_in_job(&self, directory: &Path, inside: &str) -> PathBuf;
     /// Pulls the image if it is missing.
     fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>>;
     /// Creates and starts a container. If the same attempt and fence already have one, adopts it.
@@ -201,8 +201,8 @@ pub trait Executor: Send + Sync + 'static {
     /// Removes the container by force. No error if it is gone.
     fn remove(&self, id: &ContainerId) -> BoxFuture<'_, Result<(), Error>>;
     /// All containers of this node.
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>>;
-    /// Whether a container that is listed as [`FoundState::Created`] has started after all. Unlike the list, this
+    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>>;
+    /// Whether a container that is listed as [`ListedState::Created`] has started after all. Unlike the list, this
     /// waits for a start that is under way.
     fn has_started(&self, _: &ContainerId) -> BoxFuture<'_, Result<bool, Error>> {
         Box::pin(std::future::ready(Ok(true)))
@@ -210,7 +210,7 @@ pub trait Executor: Send + Sync + 'static {
     /// Removes the networks of slots from this number on, unless something still uses them.
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>>;
     /// Keeps the firewall rules for jobs in place. Cheap unless they are due to be set again.
-    fn guard(&self) -> BoxFuture<'_, Result<(), Error>> {
+    fn ensure_firewall(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(std::future::ready(Ok(())))
     }
     /// The names of the images that are here. Tags come before digests, and newer images first.
@@ -218,7 +218,7 @@ pub trait Executor: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
     /// Runs services and container steps. None if this executor has no containers.
-    fn beside(&self) -> Option<&dyn Beside> {
+    fn sidecars(&self) -> Option<&dyn SidecarExecutor> {
         None
     }
 }

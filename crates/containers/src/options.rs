@@ -145,10 +145,12 @@ fn set(options: &mut ContainerOptions, name: &str, value: String) -> Result<(), 
         "--health-retries" => {
             options.health.retries = Some(value.parse().map_err(|_| bad("is not a number"))?);
         }
-        "--hostname" => options.hostname = Some(host(&value).ok_or_else(|| bad("is not a host name"))?),
+        "--hostname" => {
+            options.hostname = Some(parse_host_name(&value).ok_or_else(|| bad("is not a host name"))?)
+        }
         // Several jobs may ask for one name at once, so it is only that of a host in the job's network.
         "--name" | "--network-alias" => {
-            options.aliases.push(host(&value).ok_or_else(|| bad("is not a host name"))?)
+            options.aliases.push(parse_host_name(&value).ok_or_else(|| bad("is not a host name"))?)
         }
         "--user" => options.user = Some(value),
         "--workdir" if !value.starts_with('/') => return Err(bad("is not an absolute path")),
@@ -292,7 +294,7 @@ fn parse_ulimit(text: &str) -> Option<(String, i64, i64)> {
 
 /// Accepts a host name that can be looked up. Underscores are allowed, because names of services often have
 /// them.
-pub fn host(text: &str) -> Option<String> {
+pub fn parse_host_name(text: &str) -> Option<String> {
     let is_valid_byte = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.');
     let first = text.bytes().next()?;
     (text.len() <= 63 && text.bytes().all(is_valid_byte) && (first.is_ascii_alphanumeric() || first == b'_'))

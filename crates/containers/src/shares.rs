@@ -12,7 +12,10 @@ use super::Error;
 ///
 /// # Errors
 /// [`Error::NotAllowed`] when no memory would be left.
-pub fn shares(job: Resources, requested: &[Option<u64>]) -> Result<(Resources, Vec<Resources>), Error> {
+pub fn divide_memory(
+    job: Resources,
+    requested: &[Option<u64>],
+) -> Result<(Resources, Vec<Resources>), Error> {
     if job.memory_mib == 0 || requested.is_empty() {
         let to_resources =
             |requested: &Option<u64>| Resources { memory_mib: requested.map_or(0, mib), ..job };
@@ -47,7 +50,7 @@ mod tests {
 
     fn memory(job: u32, requested: &[Option<u64>]) -> Result<(u32, Vec<u32>), Error> {
         let job = Resources { cpu_millis: 500, memory_mib: job };
-        let (own, services) = shares(job, requested)?;
+        let (own, services) = divide_memory(job, requested)?;
         assert!(services.iter().chain([&own]).all(|share| share.cpu_millis == 500));
         Ok((own.memory_mib, services.into_iter().map(|share| share.memory_mib).collect()))
     }

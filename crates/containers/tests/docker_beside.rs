@@ -5,8 +5,10 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use containers::beside::{Beside, BesideSpec, Standing, Volume};
-use containers::{ContainerId, DockerOptions, Error, Executor, Extras, FoundState, Part, options};
+use containers::sidecar::{ServiceHealth, SidecarExecutor, SidecarSpec, Volume};
+use containers::{
+    ContainerExtras, ContainerId, ContainerRole, DockerOptions, Error, Executor, ListedState, options,
+};
 use domain::{Fence, RepoId, Resources};
 use futures::{StreamExt, TryStreamExt};
 use init::permit::{self, Permit};
@@ -26,9 +28,9 @@ impl Bench {
         Ok(fs::write(self.dir.path().join(permit::FILE), permit.encode())?)
     }
 
-    pub fn beside(&self, part: Part, command: &[&str], options: &str) -> Result<BesideSpec> {
+    pub fn beside(&self, part: ContainerRole, command: &[&str], options: &str) -> Result<SidecarSpec> {
         self.permit(u64::MAX)?;
-        Ok(BesideSpec {
+        Ok(SidecarSpec {
             attempt: self.attempt,
             fence: Fence(7),
             part,
@@ -42,15 +44,15 @@ impl Bench {
             resources: Resources { cpu_millis: 500, memory_mib: 64 },
             pids: 64,
             slot: 0,
-            extras: Extras { options: options::parse(options)?, ..Extras::default() },
+            extras: ContainerExtras { options: options::parse(options)?, ..ContainerExtras::default() },
             lease: lease(),
         })
     }
 
-    async fn until(&self, id: &ContainerId, holds: impl Fn(&Standing) -> bool) -> Result<Standing> {
+    async fn until(&self, id: &ContainerId, holds: impl Fn(&ServiceHealth) -> bool) -> Result<ServiceHealth> {
         let looked = async {
             loop {
-                let standing = self.executor.standing(id).await?;
+                let standing = self.executor.service_health(id).await?;
                 if holds(&standing) {
                     return Ok::<_, Error>(standing);
                 }
@@ -61,8 +63,8 @@ impl Bench {
     }
 }
 
-fn service(name: &str) -> Part {
-    Part::Service(name.to_owned())
+fn service(name: &str) -> ContainerRole {
+    ContainerRole::Service(name.to_owned())
 }
 
 #[tokio::test]
@@ -72,12 +74,12 @@ async fn service_is_reachable_by_name_and_listed_with_its_attempt() -> Result {
         "--health-cmd 'test -e /tmp/up' --health-interval 100ms --health-retries 600 --network-alias other";
     let script = "echo $WHO > /tmp/who; httpd -p 8080 -h /tmp; until test -e /tmp/go; do sleep 0.1; done; touch /tmp/up; sleep 600";
     let spec = bench.beside(service("web"), &["sh", "-c", script], health)?;
-    let (web, _) = bench.executor.start_beside(spec.clone(), false).await?;
-    assert_eq!(bench.executor.standing(&web).await?, Standing::Starting);
+    let (web, _) = bench.executor.start_sidecar(spec.clone(), false).await?;
+    assert_eq!(bench.executor.service_health(&web).await?, ServiceHealth::Starting);
     // A restarted node asks again and gets the same container.
-    assert_eq!(bench.executor.start_beside(spec, false).await?.0, web);
+    assert_eq!(bench.executor.start_sidecar(spec, false).await?.0, web);
     assert!(Command::new("docker").args(["exec", &web.0, "touch", "/tmp/go"]).status()?.success());
-    bench.until(&web, |standing| *standing == Standing::Well).await?;
+    bench.until(&web, |standing| *standing == ServiceHealth::Healthy).await?;
     bench.plan("wget -qO- http://web:8080/who http://other:8080/who > got", 500)?;
     let own = bench.executor.start(bench.spec(IMAGE, 0)).await?;
     assert_eq!(bench.executor.wait(&own).await?.code, 0);
@@ -85,7 +87,10 @@ async fn service_is_reachable_by_name_and_listed_with_its_attempt() -> Result {
     let mut found: Vec<_> =
         bench.executor.list().await?.into_iter().map(|f| (f.part, f.state, f.fence)).collect();
     found.sort_by(|a, b| a.0.cmp(&b.0));
-    let wanted = [(Part::Job, FoundState::Ended, Fence(7)), (service("web"), FoundState::Running, Fence(7))];
+    let wanted = [
+        (ContainerRole::Job, ListedState::Ended, Fence(7)),
+        (service("web"), ListedState::Running, Fence(7)),
+    ];
     assert_eq!(found, wanted);
     Ok(())
 }
@@ -95,19 +100,19 @@ async fn service_is_reachable_by_name_and_listed_with_its_attempt() -> Result {
 async fn step_output_is_read_again_from_the_start_after_a_node_restart() -> Result {
     let bench = Bench::new(28, DockerOptions::default())?;
     let script = "echo one; until test -e /tmp/go; do sleep 0.05; done; echo two >&2; exit 3";
-    let spec = bench.beside(Part::Step(4), &["sh", "-c", script], "")?;
-    let (id, mut output) = bench.executor.start_beside(spec.clone(), true).await?;
+    let spec = bench.beside(ContainerRole::Step(4), &["sh", "-c", script], "")?;
+    let (id, mut output) = bench.executor.start_sidecar(spec.clone(), true).await?;
     assert_eq!(output.next().await.transpose()?.as_deref(), Some(&b"one\n"[..]));
     drop(output);
-    let (same, running) = bench.executor.start_beside(spec.clone(), true).await?;
+    let (same, running) = bench.executor.start_sidecar(spec.clone(), true).await?;
     assert_eq!(same, id);
     assert!(Command::new("docker").args(["exec", &id.0, "touch", "/tmp/go"]).status()?.success());
-    let whole = |output: containers::beside::Bytestream| {
+    let whole = |output: containers::sidecar::Bytestream| {
         tokio::time::timeout(PATIENCE, output.map_ok(|bytes| bytes.to_vec()).try_concat())
     };
     assert_eq!(whole(running).await??, b"one\ntwo\n");
     assert_eq!(bench.executor.wait(&id).await?.code, 3);
-    let (_, ended) = bench.executor.start_beside(spec, true).await?;
+    let (_, ended) = bench.executor.start_sidecar(spec, true).await?;
     assert_eq!(whole(ended).await??, b"one\ntwo\n");
     assert_eq!(bench.executor.wait(&id).await?.code, 3);
     Ok(())
@@ -117,17 +122,18 @@ async fn step_output_is_read_again_from_the_start_after_a_node_restart() -> Resu
 async fn service_ends_with_the_permit_of_its_job() -> Result {
     let bench = Bench::new(22, DockerOptions::default())?;
     let spec = bench.beside(service("db"), &["sh", "-c", "setsid sleep 600 & echo up; sleep 600"], "")?;
-    let (db, output) = bench.executor.start_beside(spec, true).await?;
+    let (db, output) = bench.executor.start_sidecar(spec, true).await?;
     // The output starts with its first byte.
     let mut output = output;
     assert_eq!(output.next().await.transpose()?.as_deref(), Some(&b"up\n"[..]));
     let file = fs::OpenOptions::new().write(true).open(bench.dir.path().join(permit::FILE))?;
     std::os::unix::fs::FileExt::write_all_at(&file, &Permit { until_ms: 1, paused_ms: 0 }.encode(), 0)?;
-    let Standing::Ended(exit) = bench.until(&db, |standing| matches!(standing, Standing::Ended(_))).await?
+    let ServiceHealth::Ended(exit) =
+        bench.until(&db, |standing| matches!(standing, ServiceHealth::Ended(_))).await?
     else {
         return Err("it did not end".into());
     };
-    assert_eq!(exit.code, i64::from(permit::RAN_OUT));
+    assert_eq!(exit.code, i64::from(permit::EXPIRED_EXIT_CODE));
     Ok(())
 }
 
@@ -136,17 +142,17 @@ async fn unhealthy_or_ended_service_is_reported_with_its_last_output() -> Result
     let bench = Bench::new(23, DockerOptions::default())?;
     let ill = "--health-cmd 'echo no way; exit 1' --health-interval 50ms --health-retries 2";
     let spec = bench.beside(service("ill"), &["sleep", "600"], ill)?;
-    let (id, _) = bench.executor.start_beside(spec, false).await?;
-    let standing = bench.until(&id, |standing| *standing != Standing::Starting).await?;
-    assert_eq!(standing, Standing::Unwell("no way".to_owned()));
+    let (id, _) = bench.executor.start_sidecar(spec, false).await?;
+    let standing = bench.until(&id, |standing| *standing != ServiceHealth::Starting).await?;
+    assert_eq!(standing, ServiceHealth::Unhealthy("no way".to_owned()));
     let spec = bench.beside(service("dead"), &["sh", "-c", "echo one; echo two >&2; exit 3"], "")?;
-    let (id, _) = bench.executor.start_beside(spec, false).await?;
-    let standing = bench.until(&id, |standing| matches!(standing, Standing::Ended(_))).await?;
-    assert!(matches!(&standing, Standing::Ended(exit) if exit.code == 3), "{standing:?}");
+    let (id, _) = bench.executor.start_sidecar(spec, false).await?;
+    let standing = bench.until(&id, |standing| matches!(standing, ServiceHealth::Ended(_))).await?;
+    assert!(matches!(&standing, ServiceHealth::Ended(exit) if exit.code == 3), "{standing:?}");
     let last = String::from_utf8(bench.executor.last_output(&id, 100).await?)?;
     assert!(last.contains("one\n") && last.contains("two\n"), "{last}");
     let absent = bench.beside(service("absent"), &["/no/such/program"], "")?;
-    let (id, output) = bench.executor.start_beside(absent, true).await?;
+    let (id, output) = bench.executor.start_sidecar(absent, true).await?;
     let output: Vec<_> = output.try_collect().await?;
     let said = String::from_utf8(output.concat())?;
     assert!(said.contains("cannot run /no/such/program"), "{said}");
@@ -162,7 +168,7 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
     let script =
         "hostname; id -u; id -g; pwd; ulimit -n; echo \"$X\"; touch /nowhere 2>/dev/null || echo read-only";
     let spec = bench.beside(service("db"), &["sh", "-c", script], options)?;
-    let (id, output) = bench.executor.start_beside(spec, true).await?;
+    let (id, output) = bench.executor.start_sidecar(spec, true).await?;
     let said: Vec<_> = output.try_collect().await?;
     let said = String::from_utf8(said.concat())?;
     assert!(said.starts_with("db\n99\n98\n/tmp\n77\n1 2\n") && said.ends_with("read-only\n"), "{said}");
@@ -180,14 +186,15 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
     assert_eq!(container::networks(&seen[0]), [format!("troupe-{}-slot-0", bench.node)]);
     for greedy in ["--memory 65m", "--cpus 0.6"] {
         let spec = bench.beside(service("greedy"), &["true"], greedy)?;
-        let error = bench.executor.start_beside(spec, false).await.err().ok_or(greedy)?;
+        let error = bench.executor.start_sidecar(spec, false).await.err().ok_or(greedy)?;
         assert!(
             matches!(&error, Error::NotAllowed { why, .. } if why.contains("exceeds the limit")),
             "{error}"
         );
     }
     // A job's own container already has an entrypoint.
-    let extras = Extras { options: options::parse("--entrypoint sh")?, ..Extras::default() };
+    let extras =
+        ContainerExtras { options: options::parse("--entrypoint sh")?, ..ContainerExtras::default() };
     let spec = containers::ContainerSpec { extras, ..bench.spec(IMAGE, 0) };
     let error = bench.executor.start(spec).await.err().ok_or("it has two")?;
     assert!(error.to_string().contains("--entrypoint is only for services"), "{error}");
@@ -198,9 +205,9 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
 async fn volume_outlives_its_container_and_belongs_to_one_repository() -> Result {
     let bench = Bench::new(25, DockerOptions::default())?;
     let run = async |step: u16, repo: u128, script: &str| -> Result<String> {
-        let mut spec = bench.beside(Part::Step(step), &["sh", "-c", script], "")?;
+        let mut spec = bench.beside(ContainerRole::Step(step), &["sh", "-c", script], "")?;
         spec.extras.volumes = vec![Volume::parse("data:/data", Some(RepoId(repo)))?];
-        let (id, output) = bench.executor.start_beside(spec, true).await?;
+        let (id, output) = bench.executor.start_sidecar(spec, true).await?;
         let said: Vec<_> = output.try_collect().await?;
         bench.executor.wait(&id).await?;
         bench.executor.remove(&id).await?;
@@ -223,31 +230,31 @@ async fn volume_outlives_its_container_and_belongs_to_one_repository() -> Result
 async fn files_are_copied_from_and_to_a_container() -> Result {
     let bench = Bench::new(26, DockerOptions::default())?;
     let spec = bench.beside(
-        Part::Step(0),
+        ContainerRole::Step(0),
         &["sh", "-c", "mkdir -p /srv/.x; echo hello > /srv/.x/y; echo up; sleep 600"],
         "",
     )?;
-    let (id, mut output) = bench.executor.start_beside(spec, true).await?;
+    let (id, mut output) = bench.executor.start_sidecar(spec, true).await?;
     assert_eq!(output.next().await.transpose()?.as_deref(), Some(&b"up\n"[..]));
-    assert!(bench.executor.take(&id, "/srv/absent").await?.is_none());
-    let tar = bench.executor.take(&id, "/srv/.x").await?.ok_or("not there")?;
+    assert!(bench.executor.download(&id, "/srv/absent").await?.is_none());
+    let tar = bench.executor.download(&id, "/srv/.x").await?.ok_or("not there")?;
     let tar: Vec<_> = tar.try_collect().await?;
     let tar = tar.concat();
     assert!(tar.windows(6).any(|bytes| bytes == b"hello\n"));
     let parts = futures::stream::iter([Ok(bytes::Bytes::from(tar))]).boxed();
-    bench.executor.give(&id, parts).await?;
+    bench.executor.upload(&id, parts).await?;
     assert_eq!(container::said(&["exec", &id.0, "cat", "/.x/y"])?, "hello");
-    let made = bench.executor.made_with(&id).await?;
+    let made = bench.executor.settings(&id).await?;
     assert!(made.env.contains(&("WHO".to_owned(), "you".to_owned())) && made.user.is_empty(), "{made:?}");
     // Pausing the job's container pauses both, and resuming it resumes both.
     bench.plan("sleep 600", 500)?;
     let own = bench.executor.start(bench.spec(IMAGE, 0)).await?;
     bench.executor.pause(&own).await?;
-    let states = async || -> Result<Vec<FoundState>> {
+    let states = async || -> Result<Vec<ListedState>> {
         Ok(bench.executor.list().await?.into_iter().map(|found| found.state).collect())
     };
-    assert_eq!(states().await?, [FoundState::Paused; 2]);
+    assert_eq!(states().await?, [ListedState::Paused; 2]);
     bench.executor.unpause(&own).await?;
-    assert_eq!(states().await?, [FoundState::Running; 2]);
+    assert_eq!(states().await?, [ListedState::Running; 2]);
     Ok(())
 }

@@ -7,9 +7,11 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use containers::beside::Volume;
 use containers::eviction::{Budget, Eviction, Kind, Reason};
-use containers::{Beside, DockerExecutor, DockerOptions, Error, Executor, Part, init_binary};
+use containers::sidecar::Volume;
+use containers::{
+    ContainerRole, DockerExecutor, DockerOptions, Error, Executor, SidecarExecutor, init_binary,
+};
 use domain::{RepoId, Resources};
 
 use crate::container::{Bench, IMAGE, Result, docker, is_podman, said};
@@ -170,9 +172,9 @@ async fn volumes_count_with_their_content_and_stay_while_a_container_has_them() 
     bench.restart(room_for(2))?;
     for (step, name) in (0..).zip(["kept", "old", "new"]) {
         let fill = format!("head -c {SIZE} /dev/zero >/data/file");
-        let mut spec = bench.beside(Part::Step(step), &["sh", "-c", &fill], "")?;
+        let mut spec = bench.beside(ContainerRole::Step(step), &["sh", "-c", &fill], "")?;
         spec.extras.volumes = vec![Volume::parse(&format!("{name}:/data"), Some(RepoId(1)))?];
-        let (id, _) = bench.executor.start_beside(spec, false).await?;
+        let (id, _) = bench.executor.start_sidecar(spec, false).await?;
         assert_eq!(bench.executor.wait(&id).await?.code, 0);
         if name != "kept" {
             bench.executor.remove(&id).await?;

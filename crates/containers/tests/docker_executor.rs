@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use containers::{ContainerSpec, DockerOptions, Error, Executor, FoundState, Lease};
+use containers::{ContainerSpec, DockerOptions, Error, Executor, Lease, ListedState};
 use domain::Fence;
 use init::wire::{FrameKind, Outcome};
 use storage::logs::{Content, Event, Frame, LogStore};
@@ -38,7 +38,7 @@ impl Bench {
                 text.push_str(&String::from_utf8_lossy(&output));
             }
         }
-        let kind = |event| if let Event::Told(frame) = event { Some(frame.kind) } else { None };
+        let kind = |event| if let Event::InitFrame(frame) = event { Some(frame.kind) } else { None };
         Ok((text, events.into_iter().filter_map(kind).collect()))
     }
 
@@ -79,7 +79,7 @@ async fn job_runs_and_its_log_and_exit_code_are_kept() -> Result {
     assert_eq!(found.len(), 1, "{found:?}");
     assert_eq!(
         (found[0].attempt, found[0].fence, found[0].state),
-        (bench.attempt, Fence(7), FoundState::Ended)
+        (bench.attempt, Fence(7), ListedState::Ended)
     );
     bench.executor.remove(&id).await?;
     bench.executor.remove(&id).await?;
@@ -280,7 +280,7 @@ async fn container_without_a_lease_is_created_and_not_started() -> Result {
         let refused = bench.executor.start(ContainerSpec { lease, ..bench.spec(IMAGE, 0) }).await;
         assert!(matches!(refused, Err(Error::NoLease)), "{refused:?}");
         let states: Vec<_> = bench.executor.list().await?.into_iter().map(|found| found.state).collect();
-        assert_eq!(states, [FoundState::Created]);
+        assert_eq!(states, [ListedState::Created]);
     }
     assert!(!bench.executor.has_started(&bench.executor.list().await?[0].id).await?);
     let id = bench.executor.start(bench.spec(IMAGE, 0)).await?;
@@ -299,7 +299,7 @@ async fn pausing_and_resuming_twice_is_no_error() -> Result {
         bench.executor.pause(&id).await?;
     }
     let states: Vec<_> = bench.executor.list().await?.into_iter().map(|found| found.state).collect();
-    assert_eq!(states, [FoundState::Paused]);
+    assert_eq!(states, [ListedState::Paused]);
     for _ in 0..2 {
         bench.executor.unpause(&id).await?;
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use containers::{Beside, DockerExecutor, DockerOptions, Executor, Registry, init_binary};
+use containers::{DockerExecutor, DockerOptions, Executor, Registry, SidecarExecutor, init_binary};
 
 use crate::container::{Bench, IMAGE, Result, said};
 

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use containers::{ContainerId, ContainerSpec, DockerExecutor, DockerOptions, Error, Executor, Extras, Lease};
+use containers::{
+    ContainerExtras, ContainerId, ContainerSpec, DockerExecutor, DockerOptions, Error, Executor, Lease,
+};
 use domain::{AttemptId, Fence, JobId, NodeId, Resources, RunId};
 use futures::{FutureExt, StreamExt, stream};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -157,7 +159,7 @@ fn spec() -> ContainerSpec {
         pids: 64,
         slot: 0,
         engine: None,
-        extras: Extras::default(),
+        extras: ContainerExtras::default(),
         lease: lease(),
     }
 }
@@ -333,7 +335,7 @@ fn lease() -> Lease {
 #[tokio::test]
 async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.beside().ok_or("the engine runs containers beside others")?;
+    let beside = stub.executor.sidecars().ok_or("the engine runs containers beside others")?;
     let own = ("me".to_owned(), "secret".to_owned());
     stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
     stub.says(Method::GET, "/images/team/private:1/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
@@ -359,7 +361,7 @@ async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
 #[tokio::test]
 async fn failed_build_is_blamed_on_the_dockerfile_the_machine_or_the_engine() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.beside().ok_or("the engine builds images")?;
+    let beside = stub.executor.sidecars().ok_or("the engine builds images")?;
     let dir = directory("FROM here:1")?;
     let most = Resources { cpu_millis: 500, memory_mib: 4096 };
     let build = || beside.build_image(dir.path(), "Dockerfile", most, &|_| {});
@@ -392,7 +394,7 @@ fn directory(dockerfile: &str) -> Result<tempfile::TempDir> {
 #[tokio::test]
 async fn build_uses_only_base_images_that_jobs_can_use() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.beside().ok_or("the engine builds images")?;
+    let beside = stub.executor.sidecars().ok_or("the engine builds images")?;
     stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
     stub.says(Method::GET, "/images/team/private:1/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
     beside.ensure_image_as("team/private:1", Some(&("me".to_owned(), "secret".to_owned()))).await?;
@@ -420,7 +422,7 @@ async fn build_uses_only_base_images_that_jobs_can_use() -> Result {
 #[tokio::test]
 async fn images_of_others_are_not_found_by_id_or_built_name() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.beside().ok_or("the engine runs containers beside others")?;
+    let beside = stub.executor.sidecars().ok_or("the engine runs containers beside others")?;
     let own = ("me".to_owned(), "secret".to_owned());
     for (image, end) in [
         ("abc12", "/images/abc12/json"),
@@ -443,7 +445,7 @@ async fn images_of_others_are_not_found_by_id_or_built_name() -> Result {
 #[tokio::test]
 async fn what_an_image_has_is_remembered_until_it_changes() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.beside().ok_or("the engine looks into images")?;
+    let beside = stub.executor.sidecars().ok_or("the engine looks into images")?;
     stub.says(Method::DELETE, "-look", Say::This(204, ""));
     stub.says(Method::POST, "/containers/create", Say::This(201, r#"{"Id":"c1","Warnings":[]}"#));
     for (image, looks) in [(r#"{"Id":"sha256:a"}"#, 1), (r#"{"Id":"sha256:b"}"#, 2)] {
@@ -483,7 +485,7 @@ async fn no_job_starts_while_the_firewall_rules_cannot_be_set() -> Result {
     let stub = Stub::with(DockerOptions { reachable: Some(Vec::new()), ..DockerOptions::default() })?;
     stub.says(Method::GET, "/images/troupe-empty:1/json", Say::This(200, "{}"));
     stub.says(Method::POST, "-guard", Say::This(400, r#"{"message":"the host's network is forbidden"}"#));
-    for result in [stub.executor.guard().await, stub.executor.start(spec()).await.map(drop)] {
+    for result in [stub.executor.ensure_firewall().await, stub.executor.start(spec()).await.map(drop)] {
         let is_refused = matches!(&result, Err(Error::Machine { why, .. }) if why.contains("is forbidden"));
         assert!(is_refused, "{result:?}");
     }

@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 use domain::limits::MAX_BATCH;
 use domain::{
     Allowance, AnnounceContents, AnnounceTraits, AttemptId, AttemptReport, BootId, Capacity, ClusterState,
-    Command, Contents, DeliveryId, Entry, Fence, Labels, Limits, NewJob, NodeFacts, NodeId, NodeTraits,
-    Outcome, Placement, Planner, Policy, Progress, PutPolicy, Release, Reply, RepoId, Requirements,
-    Resources, Strategy, Timestamp,
+    Command, DeliveryId, Entry, Fence, Labels, Limits, NewJob, NodeContents, NodeId, NodeProperties,
+    NodeRegistration, Outcome, Placement, Planner, Policy, Progress, PutPolicy, Release, Reply, RepoId,
+    Requirements, Resources, Strategy, Timestamp,
 };
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -57,17 +57,21 @@ impl Cluster {
         let (node, cpus) = (NodeId(number), [8, 16, 32][number as usize % 3]);
         let resources = Resources { cpu_millis: cpus * 1000, memory_mib: cpus * 4096 };
         let capacity = Capacity { resources, slots: cpus as u16 / 2 };
-        self.apply(Command::RegisterNode(NodeFacts { capacity, ..support::node_facts(number, "0.2.0") }))?;
+        self.apply(Command::RegisterNode(NodeRegistration {
+            capacity,
+            ..support::node_facts(number, "0.2.0")
+        }))?;
         if load == Load::Plain {
             return Ok(());
         }
         let attributes = [("rack".to_owned(), (number % 20).to_string())].into();
         let pool = if number.is_multiple_of(4) { "rented" } else { "own" }.to_owned();
-        let traits = Arc::new(NodeTraits { pool, attributes, disk_mib: 100_000, ..NodeTraits::default() });
+        let traits =
+            Arc::new(NodeProperties { pool, attributes, disk_mib: 100_000, ..NodeProperties::default() });
         self.apply(AnnounceTraits { node, boot: BootId(1), traits })?;
         let images = [format!("image-{}", number % 7).into()].into();
         let sources = (0..10).map(|n| RepoId(((number + n * 7) % REPOS).into())).collect();
-        self.apply(AnnounceContents { node, contents: Arc::new(Contents { images, sources }) })
+        self.apply(AnnounceContents { node, contents: Arc::new(NodeContents { images, sources }) })
     }
 
     fn add_repos(&mut self) -> Result {

@@ -8,9 +8,9 @@ use crate::{
 /// The first release whose nodes name the person for whom they forward a command.
 const FORWARDS_TOKENS_SINCE: Release = Release::SECOND;
 
-/// Who sends a command to the leader. Created by [`ClusterState::asker`].
+/// Who sends a command to the leader. Created by [`ClusterState::requester`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Asker {
+pub struct Requester {
     member: Option<NodeId>,
     secret: Option<[u8; 32]>,
     token: Option<TokenId>,
@@ -44,21 +44,21 @@ impl ClusterState {
     /// SHA-256 of the secret that came with the command. Searches all tokens, so call it only once for many
     /// commands of one sender.
     #[must_use]
-    pub fn asker(&self, member: Option<NodeId>, secret: Option<[u8; 32]>) -> Asker {
+    pub fn requester(&self, member: Option<NodeId>, secret: Option<[u8; 32]>) -> Requester {
         let token = secret.and_then(|hash| self.find_token(&hash)).map(|(token, _)| token);
-        Asker { member, secret, token }
+        Requester { member, secret, token }
     }
 
     /// Whether every member names the person for whom it forwards a command. Until then, a person's command
     /// that a member forwards without a name is accepted, because nodes of release 0.1 send it that way.
     #[must_use]
-    pub fn names_persons(&self) -> bool {
+    pub fn forwards_tokens(&self) -> bool {
         self.release >= FORWARDS_TOKENS_SINCE
     }
 
     /// Checks whether this asker may propose this command. Returns the token that allows it, if one is
     /// needed.
-    pub fn authorise(&self, asker: &Asker, command: &Command) -> Result<Option<TokenId>, Denial> {
+    pub fn authorise(&self, asker: &Requester, command: &Command) -> Result<Option<TokenId>, Denial> {
         if let Some(member) = asker.member.filter(|member| self.removed.contains(member)) {
             return Err(Denial::Removed(member));
         }
@@ -152,13 +152,13 @@ mod tests {
     }
 
     fn accept(kind: EventKind) -> Command {
-        let (id, repo, event) = (DeliveryId(1), RepoId(1), Event::of(kind));
+        let (id, repo, event) = (DeliveryId(1), RepoId(1), Event::new(kind));
         let (key, only_path) = Default::default();
         Command::from(crate::AcceptDelivery { id, repo, key, digest: [0; 32], event, only_path })
     }
 
     fn drain(life: Option<BootId>) -> Command {
-        Command::from(crate::SetDrain { node: ME, drain: true, until: None, life })
+        Command::from(crate::SetDrain { node: ME, drain: true, until: None, boot: life })
     }
 
     #[test]
@@ -217,7 +217,7 @@ mod tests {
         .into_iter()
         .enumerate()
         {
-            let found = state.authorise(&state.asker(member, secret), &command);
+            let found = state.authorise(&state.requester(member, secret), &command);
             assert_eq!(found, expected, "case {number}: {member:?} with {command:?}");
         }
     }

@@ -43,12 +43,12 @@ pub struct Change {
     pub id: ChangeId,
     /// Replicated time.
     pub at: Timestamp,
-    pub subject: Changed,
+    pub subject: ChangeSubject,
 }
 
 /// What changed, with its values after the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Changed {
+pub enum ChangeSubject {
     Run {
         run: RunId,
         repo: Option<RepoId>,

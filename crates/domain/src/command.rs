@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{
-    AcceptDelivery, AddCopies, Added, AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings,
+    AcceptDelivery, AddCopies, AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings,
     AnnounceTraits, ApproveRun, AssignExpansion, Authority, CancelDelivery, CancelRun, CloseSession,
     ClusterState, CreateJoinToken, CreateToken, DecideJob, DeferDelivery, DeleteArtifact, DropCopies,
     EndBackoff, EndReservation, ExpandDelivery, ExpireArtifacts, ExpireJobs, FinishAttempt, ForgetLostOutput,
@@ -16,7 +16,7 @@ use crate::{
     Release, RemoveCaches, RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable,
     RemoveMember, RemoveRepo, RemoveRule, RemoveSecret, RemoveVariable, ReportNotification, ReportStatus,
     Rerun, RerunJobs, Reseal, ResealRule, Reserve, ResumeRun, ReviewJob, RevokeToken, SealLogs, SetDrain,
-    SubmitRun, Tick, Timestamp, TokenId, Unplace, UseCache,
+    SinceFormat, SubmitRun, Tick, Timestamp, TokenId, Unplace, UseCache,
 };
 
 /// A command with its proposer's time. Replicated time never goes back: `apply` uses this time or the last
@@ -28,7 +28,7 @@ pub struct Entry {
     /// The API token of the person who asked for the command. Written only once all nodes can read it. It
     /// comes before the command, which is long, so that the writer learns early which format version the
     /// entry needs.
-    pub by: Added<2, Option<TokenId>>,
+    pub by: SinceFormat<2, Option<TokenId>>,
     /// Shared with its proposer, which may have to send it again.
     pub command: Arc<Command>,
 }
@@ -37,11 +37,11 @@ impl Entry {
     /// An entry that a node proposes by itself, not for a person.
     #[must_use]
     pub fn new(at: Timestamp, command: Command) -> Self {
-        Self { at, command: Arc::new(command), by: Added::default() }
+        Self { at, command: Arc::new(command), by: SinceFormat::default() }
     }
 }
 
-type RegisterNode = crate::NodeFacts;
+type RegisterNode = crate::NodeRegistration;
 type Report = crate::AttemptReport;
 
 /// Defines [`Command`] and its encoding. A command with one tag is encoded as its position and its fields. The
@@ -153,7 +153,7 @@ commands! {
 impl ClusterState {
     /// Checks that the cluster has agreed on a release that knows this command. Otherwise returns the needed
     /// release and the agreed one.
-    pub fn knows(&self, command: &Command) -> Result<(), (Release, Release)> {
+    pub fn check_release(&self, command: &Command) -> Result<(), (Release, Release)> {
         let needed = command.since();
         if self.release < needed { Err((needed, self.release)) } else { Ok(()) }
     }

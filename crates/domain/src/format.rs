@@ -22,9 +22,9 @@ pub const FIRST_FORMAT: u8 = 1;
 /// Older bytes give it the default value. While it has the default value, it does not change the hash of its
 /// record, so that nodes with and without the field agree.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Added<const SINCE: u8, T>(pub T);
+pub struct SinceFormat<const SINCE: u8, T>(pub T);
 
-impl<const SINCE: u8, T> Deref for Added<SINCE, T> {
+impl<const SINCE: u8, T> Deref for SinceFormat<SINCE, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -32,19 +32,19 @@ impl<const SINCE: u8, T> Deref for Added<SINCE, T> {
     }
 }
 
-impl<const SINCE: u8, T> DerefMut for Added<SINCE, T> {
+impl<const SINCE: u8, T> DerefMut for SinceFormat<SINCE, T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.0
     }
 }
 
-impl<const SINCE: u8, T> From<T> for Added<SINCE, T> {
+impl<const SINCE: u8, T> From<T> for SinceFormat<SINCE, T> {
     fn from(value: T) -> Self {
         Self(value)
     }
 }
 
-impl<const SINCE: u8, T: Hash + Default + PartialEq> Hash for Added<SINCE, T> {
+impl<const SINCE: u8, T: Hash + Default + PartialEq> Hash for SinceFormat<SINCE, T> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         if self.0 != T::default() {
             hasher.write_u8(SINCE);
@@ -93,7 +93,7 @@ pub fn write_format<R, E>(mut write: impl FnMut(u8) -> Result<R, E>) -> Result<R
     }
 }
 
-impl<const SINCE: u8, T: Serialize + Default + PartialEq> Serialize for Added<SINCE, T> {
+impl<const SINCE: u8, T: Serialize + Default + PartialEq> Serialize for SinceFormat<SINCE, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         const { assert!(FIRST_FORMAT < SINCE && SINCE <= FORMAT, "no such format version") };
         if serializer.is_human_readable() {
@@ -114,7 +114,7 @@ impl<const SINCE: u8, T: Serialize + Default + PartialEq> Serialize for Added<SI
     }
 }
 
-impl<'de, const SINCE: u8, T: Deserialize<'de> + Default> Deserialize<'de> for Added<SINCE, T> {
+impl<'de, const SINCE: u8, T: Deserialize<'de> + Default> Deserialize<'de> for SinceFormat<SINCE, T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() || VERSION.get() >= SINCE {
             return T::deserialize(deserializer).map(Self);

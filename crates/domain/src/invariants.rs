@@ -33,17 +33,17 @@ pub fn check_state(state: &ClusterState) -> Check {
     held_is_the_placed_and_running_jobs(state)?;
     at_most_one_open_attempt(state)?;
     no_job_before_its_needs(state)?;
-    only_what_lasts_outlives_a_cancel(state)?;
+    cancelled_runs_stop_their_jobs(state)?;
     counts_are_right(state)?;
     finished_runs_are_finished(state)?;
     nothing_is_held_by_a_lost_node(state)?;
-    drains_are_of_nodes_that_drain(state)?;
+    drain_records_are_consistent(state)?;
     tables_agree(state)?;
-    members_are_known_once(state)?;
-    paused_runs_stand_still(state)?;
+    member_names_are_unique(state)?;
+    paused_runs_queue_no_jobs(state)?;
     undecided_is_the_deciding_jobs(state)?;
-    groups_are_of_open_ones(state)?;
-    who_waits_is_held(state)?;
+    groups_have_only_open_members(state)?;
+    waiting_jobs_are_held(state)?;
     reused_jobs_need_only_reused_jobs(state)?;
     notifications_belong_to_rules(state)?;
     queue::tally_is_right(state)?;
@@ -63,7 +63,7 @@ pub fn check_step(before: &ClusterState, after: &ClusterState) -> Check {
     queue::limits_are_never_exceeded(before, after)?;
     time_never_goes_back(before, after)?;
     storage::sealed_logs_never_shrink(before, after)?;
-    removed_is_for_ever(before, after)
+    removal_is_permanent(before, after)
 }
 
 /// the queue holds exactly the jobs in state `Queued`, each at its place.
@@ -157,7 +157,7 @@ pub fn no_job_before_its_needs(state: &ClusterState) -> Check {
 }
 
 /// J-3: in a cancelled run, every unfinished job is either `lasting` or was told to end.
-pub fn only_what_lasts_outlives_a_cancel(state: &ClusterState) -> Check {
+pub fn cancelled_runs_stop_their_jobs(state: &ClusterState) -> Check {
     let cancelled = |id: &JobId| state.runs.get(&id.run).is_some_and(|run| run.cancel_requested);
     for (id, job) in state.jobs.iter().filter(|(id, job)| job.outcome().is_none() && cancelled(id)) {
         if !job.cancel_requested && !state.runs_after_cancel(*id) {
@@ -214,7 +214,7 @@ pub fn nothing_is_held_by_a_lost_node(state: &ClusterState) -> Check {
 
 /// N-3: only a node that drains has a deadline for it. A node's `leave` belongs to the process that is
 /// registered.
-pub fn drains_are_of_nodes_that_drain(state: &ClusterState) -> Check {
+pub fn drain_records_are_consistent(state: &ClusterState) -> Check {
     for (id, node) in state.nodes.iter() {
         if node.drain_until.is_some() && !node.drain {
             return violation("N-3", format!("node {id} does not drain, until {:?}", node.drain_until));
@@ -285,7 +285,7 @@ pub fn pending_deliveries_are_those_not_expanded(state: &ClusterState) -> Check 
 }
 
 /// M-1: a removed id is neither registered nor admitted. Among the others, a name belongs to only one id.
-pub fn members_are_known_once(state: &ClusterState) -> Check {
+pub fn member_names_are_unique(state: &ClusterState) -> Check {
     let mut owners = BTreeMap::new();
     let registered = state.nodes.iter().map(|(id, node)| (*id, &node.name));
     for (id, name) in registered.chain(state.admitted.iter().map(|(id, node)| (*id, &node.name))) {
@@ -302,7 +302,7 @@ pub fn members_are_known_once(state: &ClusterState) -> Check {
 
 /// M-2: a removed node stays removed. A used join token keeps the record of its use as long as it is
 /// remembered.
-pub fn removed_is_for_ever(before: &ClusterState, after: &ClusterState) -> Check {
+pub fn removal_is_permanent(before: &ClusterState, after: &ClusterState) -> Check {
     if let Some((id, _)) = before.removed.iter().find(|(id, _)| !after.removed.contains(id)) {
         return violation("M-2", format!("node {id} had been removed"));
     }
@@ -316,10 +316,10 @@ pub fn removed_is_for_ever(before: &ClusterState, after: &ClusterState) -> Check
 
 /// P-1: no job of a paused run is queued, and every held job has a reason to be held. Only open runs and open
 /// attempts are recorded as paused.
-pub fn paused_runs_stand_still(state: &ClusterState) -> Check {
+pub fn paused_runs_queue_no_jobs(state: &ClusterState) -> Check {
     let wrong = |(id, job): &(&JobId, &crate::Job)| match job.state {
         JobState::Queued => state.paused_runs.contains(&id.run),
-        JobState::Held => state.hold(**id).is_none(),
+        JobState::Held => state.hold_reason(**id).is_none(),
         _ => false,
     };
     if let Some((id, job)) = state.jobs.iter().find(wrong) {
@@ -359,7 +359,7 @@ pub fn undecided_is_the_deciding_jobs(state: &ClusterState) -> Check {
 
 /// G-1: every holder of a concurrency group, and everyone waiting for it, exists, is not finished, and
 /// appears in it once.
-pub fn groups_are_of_open_ones(state: &ClusterState) -> Check {
+pub fn groups_have_only_open_members(state: &ClusterState) -> Check {
     for (id, group) in state.groups.iter() {
         let mut seen = std::collections::BTreeSet::new();
         for claimant in std::iter::once(&group.holder).chain(group.waiting.iter()) {
@@ -382,7 +382,7 @@ pub fn groups_are_of_open_ones(state: &ClusterState) -> Check {
 }
 
 /// H-1: only held jobs wait for their next try, for a timer or for a review.
-pub fn who_waits_is_held(state: &ClusterState) -> Check {
+pub fn waiting_jobs_are_held(state: &ClusterState) -> Check {
     let held = |id: &JobId| state.jobs.get(id).is_some_and(|job| job.state == JobState::Held);
     if let Some((id, until)) = state.backoffs.iter().find(|(id, _)| !held(id)) {
         return violation("H-1", format!("job {id} is tried again at {until:?} and not held"));

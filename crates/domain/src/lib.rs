@@ -31,32 +31,35 @@ mod trust;
 
 pub use apply::*;
 pub use authority::Authority;
-pub use authorization::{Asker, Denial};
-pub use change::{Change, ChangeId, Changed, JobChange, NodeChange, RunChange};
+pub use authorization::{Denial, Requester};
+pub use change::{Change, ChangeId, ChangeSubject, JobChange, NodeChange, RunChange};
 pub use command::{Command, Entry};
 pub use effect::Effect;
-pub use format::{Added, FIRST_FORMAT, FORMAT, in_version, write_format};
+pub use format::{FIRST_FORMAT, FORMAT, SinceFormat, in_version, write_format};
 pub use ids::{
     AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, RepoId,
     RepoName, RunId, RunKey, Timestamp, TokenId,
 };
-pub use leases::{Absence, Absences, Correction, Heartbeat, LeaseTable, NotRenewed, Unheld};
+pub use leases::{
+    Correction, Heartbeat, LeaseTable, RenewError, UnacknowledgedPlacements, Unavailability, UnavailableNodes,
+};
 pub use model::*;
 pub use plan::{Plan, Planner};
 #[cfg(feature = "test-faults")]
 pub use planted_bugs::{plant as plant_bugs, plant_divergence};
 pub use query::JobCounts;
 pub use queue::{
-    Account, Allowance, Amount, Contents, Count, DEFAULT_POOL, Explanation, Expression, ExpressionError,
-    LimitKind, Limits, Machine, Machines, Meter, Mismatch, MissingLabels, NodeTraits, Policy, ReachedLimit,
-    Reason, RepoGroup, Requirements, Scope, Shortage, Standing, Strategy, Tally, Turn, Waits, check_word,
+    Allowance, Amount, DEFAULT_POOL, Explanation, Expression, ExpressionError, JobCount, LimitKind, Limits,
+    Machine, Machines, Meter, Mismatch, MissingLabels, NodeContents, NodeProperties, Policy, ReachedLimit,
+    RepoGroup, Requirements, Scope, ScopeUsage, ShareHistory, Shortage, Strategy, Tally, Turn, WaitExplainer,
+    WaitReason, check_identifier,
 };
 pub use release::Release;
-pub use replicas::Replicas;
+pub use replicas::ReplicaPolicy;
 pub use reply::{Refusal, Reply};
 pub use state::{ClusterState, Devices, Outputs, QueueKey};
 pub use table::Table;
-pub use trust::{Resource, TrustLevel, TrustSettings, Verified, VolumeScope, full_refs};
+pub use trust::{Resource, TrustLevel, TrustSettings, VerifiedFacts, VolumeScope, full_refs};
 
 /// The log index at which a command is applied.
 pub type LogIndex = u64;

@@ -50,7 +50,7 @@ pub const MAX_TOKEN_NAME_BYTES: usize = 100;
 /// Includes expired tokens that are still shown.
 pub const MAX_TOKENS: usize = 10_000;
 /// How long an expired token is still shown (24 hours).
-pub const SHOWN_EXPIRED_MILLIS: u64 = 24 * 3600 * 1000;
+pub const EXPIRED_TOKEN_RETENTION_MILLIS: u64 = 24 * 3600 * 1000;
 /// Longest lifetime of a join token (7 days).
 pub const MAX_JOIN_TOKEN_MILLIS: u64 = 7 * 24 * 3600 * 1000;
 /// Includes used join tokens.
@@ -60,7 +60,7 @@ pub const MAX_ADDRESS_BYTES: usize = 255;
 /// For the payload of an event.
 pub const MAX_PAYLOAD_BYTES: usize = 64 * 1024;
 /// For the complete payload of an event, compressed.
-pub const MAX_WHOLE_BYTES: usize = 256 * 1024;
+pub const MAX_COMPRESSED_PAYLOAD_BYTES: usize = 256 * 1024;
 /// Warnings of one run.
 pub const MAX_WARNINGS: usize = 20;
 /// Actions of other repositories that are shown with a run.
@@ -96,9 +96,9 @@ pub const MAX_SEGMENTS: usize = 250;
 /// Per repository.
 pub const MAX_SCHEDULES: usize = 100;
 /// Workflows of one repository that follow others.
-pub const MAX_FOLLOWERS: usize = 20;
+pub const MAX_WORKFLOW_RUN_TRIGGERS: usize = 20;
 /// Longest chain of runs that follow each other through `workflow_run`.
-pub const MAX_FOLLOWING: usize = 3;
+pub const MAX_WORKFLOW_RUN_DEPTH: usize = 3;
 /// For the summaries of one repository's workflows together.
 pub const MAX_SUMMARY_BYTES: usize = 64 * 1024;
 /// Notification rules.
@@ -122,9 +122,9 @@ pub const MAX_SESSIONS_PER_TOKEN: usize = 256;
 /// Longest secret of a token that can sign in, in bytes.
 pub const MAX_PAD_BYTES: usize = 256;
 /// For the names of attributes, taints, pools, groups and kinds of devices.
-pub const MAX_WORD_BYTES: usize = 63;
+pub const MAX_IDENTIFIER_BYTES: usize = 63;
 /// For each of these lists of a node or job: attributes, taints, kinds of devices.
-pub const MAX_TRAITS: usize = 64;
+pub const MAX_NODE_PROPERTIES: usize = 64;
 /// Devices of one kind, on a node or for a job.
 pub const MAX_DEVICES: usize = 256;
 /// Per job.

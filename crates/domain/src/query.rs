@@ -1,7 +1,7 @@
 //! Queries on the state that other crates need.
 
 use crate::{
-    Attempt, AttemptId, ClusterState, Holding, Job, JobId, JobState, NodeId, Repo, RepoId, RepoName,
+    Attempt, AttemptId, ClusterState, HeldAttempt, Job, JobId, JobState, NodeId, Repo, RepoId, RepoName,
     Resources, RunId, Token, TokenId,
 };
 
@@ -17,10 +17,10 @@ pub struct JobCounts {
 
 impl ClusterState {
     /// The attempts that a node is expected to hold, and whether each must stop.
-    pub fn holdings(&self, node: NodeId) -> impl Iterator<Item = (Holding, bool)> {
+    pub fn holdings(&self, node: NodeId) -> impl Iterator<Item = (HeldAttempt, bool)> {
         self.held_jobs(node).map(|(job, record)| {
             (
-                Holding { job, number: record.attempts, fence: record.fence },
+                HeldAttempt { job, number: record.attempts, fence: record.fence },
                 record.cancel_requested || self.preempted.contains(&job),
             )
         })

@@ -25,14 +25,14 @@ impl Release {
 
     /// The release of this build.
     #[must_use]
-    pub fn present() -> Self {
-        Self::of(env!("CARGO_PKG_VERSION"))
+    pub fn current() -> Self {
+        Self::from_version(env!("CARGO_PKG_VERSION"))
     }
 
     /// The release of a version that a node reports. An unreadable version counts as the first release, so
     /// that no node can stop the cluster with it.
     #[must_use]
-    pub fn of(version: &str) -> Self {
+    pub fn from_version(version: &str) -> Self {
         let mut parts = version.split('.').map(str::parse);
         match (parts.next(), parts.next()) {
             (Some(Ok(major)), Some(Ok(minor))) => Self { major, minor },

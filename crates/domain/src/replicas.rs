@@ -24,7 +24,7 @@ impl Node {
 
 /// How many copies each blob needs with the nodes of one state.
 #[derive(Debug, Clone, Copy)]
-pub struct Replicas<'a> {
+pub struct ReplicaPolicy<'a> {
     state: &'a ClusterState,
     /// Copies needed on nodes that are not lost.
     live: usize,
@@ -32,7 +32,7 @@ pub struct Replicas<'a> {
     staying: usize,
 }
 
-impl<'a> Replicas<'a> {
+impl<'a> ReplicaPolicy<'a> {
     /// Asks for `wanted` copies, or for fewer if there are fewer nodes.
     #[must_use]
     pub fn new(state: &'a ClusterState, wanted: u8) -> Self {
@@ -44,12 +44,12 @@ impl<'a> Replicas<'a> {
     #[must_use]
     pub fn are_enough(&self, places: &[CopyLocation]) -> bool {
         let staying = self.holders(places).filter(|node| !node.drain).count();
-        places.contains(&CopyLocation::Bucket) || self.survive_a_loss(places) && staying >= self.staying
+        places.contains(&CopyLocation::Bucket) || self.survives_node_loss(places) && staying >= self.staying
     }
 
-    /// Like [`Replicas::are_enough`], but copies on nodes that drain count, too.
+    /// Like [`ReplicaPolicy::are_enough`], but copies on nodes that drain count, too.
     #[must_use]
-    pub fn survive_a_loss(&self, places: &[CopyLocation]) -> bool {
+    pub fn survives_node_loss(&self, places: &[CopyLocation]) -> bool {
         places.contains(&CopyLocation::Bucket) || self.holders(places).count() >= self.live.max(1)
     }
 
@@ -57,7 +57,7 @@ impl<'a> Replicas<'a> {
     /// without a copy. The digest orders the rest, which spreads copies evenly.
     #[must_use]
     pub fn candidates(&self, digest: &Digest, places: &[CopyLocation]) -> Vec<NodeId> {
-        let any_helps = !self.survive_a_loss(places);
+        let any_helps = !self.survives_node_loss(places);
         let nodes = self.state.nodes.iter().filter(|(_, node)| !node.lost && (any_helps || !node.drain));
         let mut free: Vec<_> = nodes.filter(|(id, _)| !places.contains(&CopyLocation::Node(**id))).collect();
         free.sort_by_cached_key(|(id, node)| self.rank(digest, **id, node, places));

@@ -36,14 +36,14 @@ impl fmt::Display for Value {
 pub type Values = BTreeMap<Arc<str>, Value>;
 
 /// A type that settings have.
-pub trait Kind: Sized {
+pub trait SettingType: Sized {
     fn into_value(self) -> Value;
     fn from_value(value: &Value) -> Option<Self>;
 }
 
 macro_rules! kinds {
     ($($variant:ident($kind:ty),)*) => {$(
-        impl Kind for $kind {
+        impl SettingType for $kind {
             fn into_value(self) -> Value {
                 Value::$variant(self)
             }
@@ -63,7 +63,7 @@ pub struct Setting<T> {
     kind: PhantomData<T>,
 }
 
-impl<T: Kind> Setting<T> {
+impl<T: SettingType> Setting<T> {
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
         Self { name, kind: PhantomData }

@@ -87,7 +87,7 @@ mod tests {
             priority: 0,
             condition: Condition::Success,
             lasting: false,
-            retry: Retry::of_losses(3),
+            retry: Retry::only_on_loss(3),
             spread: false,
             requirements: None.into(),
             image: None.into(),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     fn run(number: u64, jobs: u16) -> Run {
-        let event = Event { sender: "someone".to_owned(), ..Event::of(EventKind::AdHoc) };
+        let event = Event { sender: "someone".to_owned(), ..Event::new(EventKind::AdHoc) };
         let kind = RunKind {
             repo: None,
             delivery: None,

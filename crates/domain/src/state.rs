@@ -62,7 +62,7 @@ macro_rules! tables {
             /// The same keys by age, so that old ones can be forgotten.
             key_ages: KeyAge(($crate::Timestamp, ::std::sync::Arc<str>) => ()),
             /// Commit statuses to send, at most one for each run. A newer one replaces an older one.
-            outbox: Notice($crate::RunId => $crate::Notice),
+            outbox: Notice($crate::RunId => $crate::PendingStatus),
             /// Tokens with which nodes may join. Remembered for a day after they expire.
             join_tokens: JoinToken($crate::TokenId => $crate::JoinToken),
             /// Nodes that joined with a token and were not removed.
@@ -89,7 +89,7 @@ macro_rules! tables {
             /// Who approved a run. Kept as long as the run.
             approved: Approved($crate::RunId => ::std::sync::Arc<str>),
             /// Concurrency groups. One run or job of each group runs at a time.
-            groups: Group($crate::GroupId => $crate::Group),
+            groups: Group($crate::GroupId => $crate::ConcurrencyGroup),
             /// Triggers of a repository's workflows that do not come from its forge.
             triggers: Trigger($crate::RepoId => $crate::Triggers),
             /// Secrets of repositories, by name.
@@ -143,17 +143,17 @@ macro_rules! tables {
             /// Messages that wait to be sent.
             notifications: Notification($crate::NotificationId => ::std::sync::Arc<$crate::Notification>),
             /// The last result of each workflow on each ref. Used to detect recoveries.
-            latest_results: LatestResult($crate::Series => $crate::LatestResult),
+            latest_results: LatestResult($crate::RunSeries => $crate::LatestResult),
             /// The queue's policy, once someone has set one.
             stored_policy: Policy(() => ::std::sync::Arc<$crate::Policy>),
             /// The history of each fair share.
-            accounts: Account($crate::Scope => $crate::Account),
+            accounts: Account($crate::Scope => $crate::ShareHistory),
             /// The times of recent events whose rate is limited, by their numbers.
             metered: Metered(($crate::Meter, u64) => $crate::Timestamp),
             /// Pools, attributes, taints, disks and devices of nodes.
-            traits: Traits($crate::NodeId => ::std::sync::Arc<$crate::NodeTraits>),
+            traits: Traits($crate::NodeId => ::std::sync::Arc<$crate::NodeProperties>),
             /// The images and sources that nodes have.
-            contents: Contents($crate::NodeId => ::std::sync::Arc<$crate::Contents>),
+            contents: Contents($crate::NodeId => ::std::sync::Arc<$crate::NodeContents>),
             /// The devices of placed and running jobs.
             devices: Devices($crate::JobId => $crate::Devices),
             /// Queued jobs for which room is kept on a node.

@@ -77,11 +77,11 @@ impl TrustLevel {
         } else if event.kind == EventKind::WorkflowRun {
             // Such a run usually works on what the other one has made.
             cause.map_or(Self::OutsideEvent, |cause| cause.clamp(Self::OutsideEvent, of_ref))
-        } else if event.sender == DEPENDABOT && !event.kind.is_of_default_branch() {
+        } else if event.sender == DEPENDABOT && !event.kind.builds_default_branch() {
             Self::Fork
         } else if event.kind.is_outside() {
             Self::OutsideEvent
-        } else if event.kind.is_of_pull_request() {
+        } else if event.kind.builds_pull_request() {
             // Once it is merged it builds its base, but its workflow may still check out its branch.
             Self::Branch
         } else {
@@ -121,7 +121,7 @@ impl std::fmt::Display for TrustLevel {
 
 /// What the expansion has found out about an event, from the git server and the state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Verified {
+pub struct VerifiedFacts {
     pub level: TrustLevel,
     /// Whether the ref that is built is protected. Outside events build such a ref, too.
     pub is_protected: bool,
@@ -144,7 +144,7 @@ impl EventKind {
             | Self::RegistryPackage
             | Self::PageBuild
             | Self::WorkflowRun => false,
-            other => other.is_of_default_branch(),
+            other => other.builds_default_branch(),
         }
     }
 }
@@ -172,11 +172,11 @@ impl Event {
     /// runs, so the workflow files then come from the base.
     #[must_use]
     pub fn has_foreign_head(&self) -> bool {
-        self.from_fork && self.kind.is_of_pull_request()
+        self.from_fork && self.kind.builds_pull_request()
     }
 
     pub(crate) fn concerns_pull_request(&self) -> bool {
-        self.kind.is_of_pull_request() || self.kind == EventKind::PullRequestTarget || self.from_fork
+        self.kind.builds_pull_request() || self.kind == EventKind::PullRequestTarget || self.from_fork
     }
 
     /// Whether the results of its runs say something about its ref. Strangers must not change a badge.
@@ -189,7 +189,7 @@ impl Event {
     #[must_use]
     pub fn status_commit(&self) -> &str {
         match &*self.verified {
-            Some(verified) if self.kind.is_of_default_branch() && verified.level < TrustLevel::Branch => {
+            Some(verified) if self.kind.builds_default_branch() && verified.level < TrustLevel::Branch => {
                 &verified.pull_request_head
             }
             _ => &self.commit,
@@ -198,11 +198,11 @@ impl Event {
 
     /// Whether the ref that is built matches one of these patterns. An empty list matches every event.
     #[must_use]
-    pub fn is_on(&self, refs: &[String]) -> bool {
+    pub fn matches_refs(&self, refs: &[String]) -> bool {
         // Before release 0.3, nobody checked the refs of these events.
         let is_claimed = self.verified.is_none()
             && matches!(self.kind, EventKind::Create | EventKind::Deployment | EventKind::DeploymentStatus);
-        refs.is_empty() || !is_claimed && branches::include(refs, self.built().0)
+        refs.is_empty() || !is_claimed && branches::include(refs, self.ref_and_commit().0)
     }
 }
 

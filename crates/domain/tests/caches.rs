@@ -23,7 +23,7 @@ fn put(key: &str, node: u64) -> Command {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    Command::from(domain::PutCache { repo: REPO, entry, most_bytes: 100 })
+    Command::from(domain::PutCache { repo: REPO, entry, max_bytes: 100 })
 }
 
 /// Offers a cache, one millisecond after the last one.
@@ -35,7 +35,7 @@ fn keep(cluster: &mut Cluster, key: &str, node: u64) {
 /// For each cache: key, node, creation time since the start, and whether its bytes are available.
 fn caches(cluster: &Cluster) -> Vec<(&str, u64, u64, bool)> {
     let all = cluster.state.caches_of(REPO).map(|(_, entry)| entry);
-    let of = |entry| cluster.state.can_be_had(entry);
+    let of = |entry| cluster.state.is_cache_available(entry);
     all.map(|entry| (entry.key.as_str(), entry.node.0, entry.created_at.0 - START, of(entry))).collect()
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use domain::JobState::{Deciding, Finished, Held, Open, Placed, Queued, Running, Waiting};
 use domain::{
-    Command, Concurrency, Condition, Event, EventKind, Hold, JobForm, JobId, NewJob, NewRun, Outcome, Reply,
-    RunId, SpecBytes, Verdict, limits,
+    Command, Concurrency, Condition, Event, EventKind, HoldReason, JobForm, JobId, NewJob, NewRun, Outcome,
+    Reply, RunId, SpecBytes, Verdict, limits,
 };
 
 use crate::support::{Cluster, job, run};
@@ -162,9 +162,9 @@ fn a_job_that_lasts_does_not_wait_for_its_own_end() {
 #[test]
 fn unapproved_run_is_cancelled_completely() {
     let mut cluster = Cluster::new();
-    let event = Event { from_fork: true, ..Event::of(EventKind::PullRequest) };
+    let event = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
     cluster.event(event, vec![run(1, vec![NewJob::named("build"), always("clean", &[0])])], None);
-    assert_eq!(cluster.state.hold(job(1, 0)), Some(Hold::Approval));
+    assert_eq!(cluster.state.hold_reason(job(1, 0)), Some(HoldReason::Approval));
     cancel(&mut cluster, 1, false);
     assert_eq!(cluster.outcome(1), Some(Outcome::Cancelled));
 }
@@ -202,7 +202,7 @@ fn jobs_from_verdicts_count_towards_the_limits_of_the_run() {
 #[test]
 fn rerun_keeps_the_event_and_records_who_asked() {
     let mut cluster = Cluster::new();
-    let event = Event { sender: "ada".to_owned(), ..Event::of(EventKind::Push) };
+    let event = Event { sender: "ada".to_owned(), ..Event::new(EventKind::Push) };
     cluster.event(event, vec![run(1, vec![NewJob::named("a")])], None);
     cluster.finish(job(1, 0), Outcome::Failed);
     let (id, of, sender) = (RunId(2), RunId(1), "token:bob".to_owned());

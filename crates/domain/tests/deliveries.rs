@@ -116,7 +116,7 @@ fn repository_update_is_refused_if_its_base_version_has_changed() {
 #[test]
 fn reused_key_with_another_request_is_a_conflict() {
     let mut cluster = Cluster::new();
-    let ask = |id: u128, key: &str, body: u8| accept(id, key, body, Event::of(EventKind::WorkflowDispatch));
+    let ask = |id: u128, key: &str, body: u8| accept(id, key, body, Event::new(EventKind::WorkflowDispatch));
     let same = |id| Reply::Delivery { id: DeliveryId(id), duplicate: true };
     cluster.reply(ask(1, "api:t:k", 1));
     assert_eq!(cluster.apply(ask(2, "api:t:k", 1)), same(1));

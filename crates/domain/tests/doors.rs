@@ -63,7 +63,7 @@ fn own_run_cannot_be_approved_if_the_environment_forbids_it() {
         cluster.done(create_token(id, &format!("t{id}")));
     }
     put_environment(&mut cluster, true, true);
-    let dispatch = accept(7, "", 7, Event::of(EventKind::WorkflowDispatch));
+    let dispatch = accept(7, "", 7, Event::new(EventKind::WorkflowDispatch));
     assert!(matches!(cluster.apply_by(1, dispatch), Reply::Delivery { .. }));
     cluster.expand(DeliveryId(7), vec![run(1, vec![deploy()])], None);
     let own = cluster.apply_by(1, approve(job(1, 0)));

@@ -2,8 +2,8 @@
 //! again.
 
 use domain::{
-    BootId, Command, JobId, JobState, NewJob, NodeFacts, Outcome, Progress, Refusal, Reply, Retry, RunId,
-    Timestamp,
+    BootId, Command, JobId, JobState, NewJob, NodeRegistration, Outcome, Progress, Refusal, Reply, Retry,
+    RunId, Timestamp,
 };
 
 use crate::support::{Cluster, NODE, node_facts, run, submit};
@@ -15,7 +15,7 @@ const DEADLINE: Timestamp = Timestamp(1000);
 fn cluster() -> Cluster {
     let mut cluster = Cluster::default();
     cluster.at(1).done(register(1));
-    let job = NewJob { retry: Retry::of_losses(2), ..NewJob::named("job") };
+    let job = NewJob { retry: Retry::only_on_loss(2), ..NewJob::named("job") };
     cluster.reply(submit(run(JOB.run.0, vec![job])));
     cluster
 }
@@ -31,15 +31,15 @@ fn job(cluster: &Cluster) -> (JobState, u16) {
 }
 
 fn register(boot: u64) -> Command {
-    Command::RegisterNode(NodeFacts { boot: BootId(boot), ..node_facts(NODE.0, "0.1.0") })
+    Command::RegisterNode(NodeRegistration { boot: BootId(boot), ..node_facts(NODE.0, "0.1.0") })
 }
 
 fn drain(drain: bool, until: Option<Timestamp>) -> Command {
-    Command::from(domain::SetDrain { node: NODE, drain, until, life: None })
+    Command::from(domain::SetDrain { node: NODE, drain, until, boot: None })
 }
 
 fn leave(boot: u64, until: Option<Timestamp>) -> Command {
-    Command::from(domain::SetDrain { node: NODE, drain: true, until, life: Some(BootId(boot)) })
+    Command::from(domain::SetDrain { node: NODE, drain: true, until, boot: Some(BootId(boot)) })
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Graphs of jobs, cancellation, lost nodes, and refusals that name the invalid field.
 
 use domain::{
-    BootId, Command, Condition, JobId, JobState, Labels, NewJob, NodeFacts, NodeId, Outcome, Progress,
-    Reason, Refusal, Reply, Resources, Retry, RunId, Timestamp,
+    BootId, Command, Condition, JobId, JobState, Labels, NewJob, NodeId, NodeRegistration, Outcome, Progress,
+    Refusal, Reply, Resources, Retry, RunId, Timestamp, WaitReason,
 };
 
 use crate::support::{Cluster, NODE, node_facts, run};
@@ -21,8 +21,8 @@ fn id(index: u16) -> JobId {
 }
 
 /// The node in its second life.
-fn second_life() -> NodeFacts {
-    NodeFacts { boot: BootId(2), ..node_facts(NODE.0, "0.1.0") }
+fn second_life() -> NodeRegistration {
+    NodeRegistration { boot: BootId(2), ..node_facts(NODE.0, "0.1.0") }
 }
 
 fn job(key: &str, needs: &[u16], condition: Condition) -> NewJob {
@@ -33,7 +33,7 @@ fn job(key: &str, needs: &[u16], condition: Condition) -> NewJob {
         labels: Labels::from_iter(["linux"]),
         resources: Resources { cpu_millis: 1000, memory_mib: 512 },
         priority: 0,
-        retry: Retry::of_losses(2),
+        retry: Retry::only_on_loss(2),
         ..NewJob::named(key)
     }
 }
@@ -106,7 +106,7 @@ fn a_cancelled_run_ends_when_its_running_job_says_so() {
 #[test]
 fn a_node_under_a_known_name_with_another_id_is_refused() {
     let mut cluster = Cluster::new();
-    let facts = NodeFacts { node: NodeId(2), ..node_facts(NODE.0, "0.1.0") };
+    let facts = NodeRegistration { node: NodeId(2), ..node_facts(NODE.0, "0.1.0") };
     let reply = cluster.apply(Command::RegisterNode(facts));
     assert!(matches!(reply, Reply::Refused(Refusal::NameTaken { .. })), "{reply:?}");
 }
@@ -119,7 +119,7 @@ fn a_bad_graph_becomes_a_failed_run_that_names_the_field() {
         (vec![job("a", &[], Condition::Success), job("a", &[], Condition::Success)], "jobs.a.key"),
         (vec![NewJob { priority: 101, ..job("a", &[], Condition::Success) }], "jobs.a.priority"),
         (
-            vec![NewJob { retry: Retry::of_losses(0), ..job("a", &[], Condition::Success) }],
+            vec![NewJob { retry: Retry::only_on_loss(0), ..job("a", &[], Condition::Success) }],
             "jobs.a.retry.attempts",
         ),
     ] {
@@ -144,13 +144,13 @@ fn plan_gives_a_reason_for_each_unplaced_job() {
     ]);
     assert_eq!(cluster.plan().placements.iter().map(|p| p.job.index).collect::<Vec<_>>(), [2]);
     let ids: Vec<_> = cluster.state.jobs_of(RUN).map(|(id, _)| id).collect();
-    assert_eq!(cluster.why(ids[0]), Some(Reason::NoLabels { wanted: Labels::from_iter(["gpu"]) }));
-    assert_eq!(cluster.why(ids[1]), Some(Reason::TooLarge { wanted: large }));
-    cluster.done(domain::SetDrain { node: NODE, drain: true, until: None, life: None });
+    assert_eq!(cluster.why(ids[0]), Some(WaitReason::NoLabels { wanted: Labels::from_iter(["gpu"]) }));
+    assert_eq!(cluster.why(ids[1]), Some(WaitReason::TooLarge { wanted: large }));
+    cluster.done(domain::SetDrain { node: NODE, drain: true, until: None, boot: None });
     assert!(cluster.plan().is_empty());
-    assert_eq!(cluster.why(ids[2]), Some(Reason::Draining));
+    assert_eq!(cluster.why(ids[2]), Some(WaitReason::Draining));
     cluster.done(domain::LoseNode { node: NODE, boot: domain::BootId(1) });
-    assert_eq!(cluster.why(ids[2]), Some(Reason::NoNode));
+    assert_eq!(cluster.why(ids[2]), Some(WaitReason::NoNode));
 }
 
 #[test]

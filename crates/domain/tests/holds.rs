@@ -2,8 +2,8 @@
 
 use domain::JobState::{Finished, Held, Queued};
 use domain::{
-    Command, Event, EventKind, Hold, JobForm, JobId, NewJob, NodeId, Outcome, Placement, Refusal, Reply,
-    Resources, Retry, RunId, Timestamp,
+    Command, Event, EventKind, HoldReason, JobForm, JobId, NewJob, NodeId, Outcome, Placement, Refusal,
+    Reply, Resources, Retry, RunId, Timestamp,
 };
 
 use crate::support;
@@ -27,7 +27,7 @@ fn failed_job_is_retried_with_doubling_backoff_up_to_its_limit() {
     let id = job(1, 0);
     for wait in [10_000, 20_000] {
         cluster.finish(id, Outcome::Failed);
-        assert_eq!((cluster.states(1)[0], cluster.state.hold(id)), (Held, Some(Hold::Backoff)));
+        assert_eq!((cluster.states(1)[0], cluster.state.hold_reason(id)), (Held, Some(HoldReason::Backoff)));
         assert_eq!(cluster.state.backoffs.get(&id), Some(&Timestamp(cluster.now + wait)));
         cluster.now += wait - 1;
         let early = end_backoff(&mut cluster, id);
@@ -121,7 +121,7 @@ fn a_job_for_an_environment_with_approval_waits_for_it_and_no_other_does() {
     put_environment(&mut cluster, "LIVE", true);
     cluster.push(vec![run(2, vec![deploy(), NewJob::named("b")])]);
     assert_eq!(cluster.states(2), [Held, Queued]);
-    assert_eq!(cluster.state.hold(job(2, 0)), Some(Hold::Review));
+    assert_eq!(cluster.state.hold_reason(job(2, 0)), Some(HoldReason::Review));
     assert_eq!(review(&mut cluster, job(2, 0), true), Reply::Done);
     assert_eq!(cluster.states(2), [Queued, Queued]);
     // An approval also covers further attempts after a loss.
@@ -216,7 +216,7 @@ fn variables_and_environments_have_limits_that_are_named() {
 #[test]
 fn unapproved_runs_from_forks_are_limited() {
     let mut cluster = Cluster::new();
-    let fork = Event { from_fork: true, ..Event::of(EventKind::Push) };
+    let fork = Event { from_fork: true, ..Event::new(EventKind::Push) };
     for id in 1..=102 {
         cluster.now += 1;
         cluster.event(fork.clone(), vec![run(id, vec![NewJob::named("a")])], None);
@@ -280,10 +280,10 @@ fn job_held_for_another_reason_can_be_approved() {
     let mut cluster = Cluster::new();
     cluster.push(vec![run(1, vec![NewJob { retry: RETRY, ..deploy() }])]);
     cluster.finish(job(1, 0), Outcome::Failed);
-    assert_eq!(cluster.state.hold(job(1, 0)), Some(Hold::Backoff));
+    assert_eq!(cluster.state.hold_reason(job(1, 0)), Some(HoldReason::Backoff));
     put_environment(&mut cluster, "live", true);
     assert_eq!(review(&mut cluster, job(1, 0), true), Reply::Done);
-    assert_eq!(cluster.state.hold(job(1, 0)), Some(Hold::Backoff), "and waits for its time");
+    assert_eq!(cluster.state.hold_reason(job(1, 0)), Some(HoldReason::Backoff), "and waits for its time");
     cluster.now += 10_000;
     assert_eq!(end_backoff(&mut cluster, job(1, 0)), Reply::Done);
     assert_eq!(cluster.states(1), [Queued]);

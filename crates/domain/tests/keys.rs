@@ -22,15 +22,15 @@ fn two_nodes() -> Cluster {
 #[test]
 fn key_is_everywhere_once_every_node_has_announced_it() {
     let mut cluster = two_nodes();
-    assert_eq!(cluster.state.nodes_without(NEW), [NodeId(1), NodeId(2)].into());
+    assert_eq!(cluster.state.nodes_without_key(NEW), [NodeId(1), NodeId(2)].into());
     assert_eq!(announce(&mut cluster, 1, &[OLD, NEW]), Reply::Done);
-    assert_eq!(cluster.state.nodes_without(NEW), [NodeId(2)].into());
+    assert_eq!(cluster.state.nodes_without_key(NEW), [NodeId(2)].into());
     assert_eq!(announce(&mut cluster, 2, &[NEW]), Reply::Done);
-    assert_eq!(cluster.state.nodes_without(NEW), [].into());
+    assert_eq!(cluster.state.nodes_without_key(NEW), [].into());
     // The latest announcement counts.
     assert_eq!(announce(&mut cluster, 1, &[NEW, OLD]), Reply::Done);
     assert_eq!(
-        (cluster.state.keys_of(NodeId(1)), cluster.state.nodes_without(OLD)),
+        (cluster.state.keys_of(NodeId(1)), cluster.state.nodes_without_key(OLD)),
         (&[NEW, OLD][..], [NodeId(2)].into())
     );
 }

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use domain::{
-    Command, Concurrency, DeliveryId, DeliveryState, Event, EventKind, Follow, JobForm, JobState, NewJob,
-    NewRun, Outcome, Refusal, Reply, RunId, Schedule, SpecBytes, Timestamp, Triggers, Verdict,
+    Command, Concurrency, DeliveryId, DeliveryState, Event, EventKind, JobForm, JobState, NewJob, NewRun,
+    Outcome, Refusal, Reply, RunId, Schedule, SpecBytes, Timestamp, Triggers, Verdict, WorkflowRunTrigger,
 };
 
 /// A matrix of three jobs, and a job that needs the matrix.
@@ -132,10 +132,13 @@ fn a_job_that_would_wait_for_its_own_run_is_cancelled() {
 #[test]
 fn a_run_from_a_fork_waits_for_approval() {
     let mut cluster = Cluster::new();
-    let fork = Event { from_fork: true, ..Event::of(EventKind::PullRequest) };
+    let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
     cluster.event(fork, vec![run(1, vec![NewJob::named("a")])], None);
     assert_eq!(cluster.states(1), [Held]);
-    assert_eq!(cluster.state.hold(job(1, 0)).map(|hold| hold.as_str().contains("approval")), Some(true));
+    assert_eq!(
+        cluster.state.hold_reason(job(1, 0)).map(|hold| hold.as_str().contains("approval")),
+        Some(true)
+    );
     cluster.done(domain::ApproveRun { run: RunId(1), sender: "ada".to_owned() });
     assert_eq!(cluster.states(1), [Queued]);
     assert!(cluster.state.approved.get(&RunId(1)).is_some_and(|who| &**who == "ada"));
@@ -148,7 +151,7 @@ fn triggers() -> Triggers {
         zone: String::new(),
         last: Timestamp(0),
     };
-    let follow = Follow {
+    let follow = WorkflowRunTrigger {
         path: "f.yml".to_owned(),
         workflows: vec!["ci".to_owned()],
         requested: false,
@@ -166,7 +169,7 @@ fn triggers() -> Triggers {
 #[test]
 fn each_scheduled_time_is_accepted_only_once() {
     let mut cluster = Cluster::new();
-    cluster.event(Event::of(EventKind::Push), Vec::new(), Some(triggers()));
+    cluster.event(Event::new(EventKind::Push), Vec::new(), Some(triggers()));
     let tick = |id: u128, due: u64| {
         Command::from(domain::Tick {
             id: DeliveryId(id),
@@ -193,7 +196,7 @@ fn each_scheduled_time_is_accepted_only_once() {
     let delivery = cluster.state.deliveries.get(&DeliveryId(901)).expect("accepted");
     assert_eq!((delivery.event.kind, &*delivery.only_path), (EventKind::Schedule, "n.yml"));
     // A later push with the same schedule does not reset the schedule.
-    cluster.event(Event::of(EventKind::Push), Vec::new(), Some(triggers()));
+    cluster.event(Event::new(EventKind::Push), Vec::new(), Some(triggers()));
     assert!(matches!(cluster.apply(tick(905, 2_000_000)), Reply::Refused(Refusal::AlreadyDone { .. })));
     cluster.reply(tick(906, 2_500_000));
 }
@@ -209,7 +212,7 @@ fn schedules_that_come_at_the_same_time_each_have_their_delivery() {
     };
     let all = [of("0 2 * * *", ""), of("0 */2 * * *", ""), of("0 2 * * *", "Europe/Berlin")];
     let triggers = Triggers { schedules: all.clone().into(), ..triggers() };
-    cluster.event(Event::of(EventKind::Push), Vec::new(), Some(triggers));
+    cluster.event(Event::new(EventKind::Push), Vec::new(), Some(triggers));
     let mut tick = |id: u128, Schedule { path, cron, zone, .. }: Schedule, due: u64| {
         let (id, due) = (DeliveryId(id), Timestamp(due));
         cluster.apply(domain::Tick { id, repo: REPO, path, cron, zone, due })
@@ -234,7 +237,7 @@ fn schedules_that_come_at_the_same_time_each_have_their_delivery() {
 fn outdated_triggers_are_ignored() {
     let mut cluster = Cluster::new();
     let [older, newer] = [1, 2].map(|id| {
-        let delivery = cluster.accept(id, Event::of(EventKind::Push));
+        let delivery = cluster.accept(id, Event::new(EventKind::Push));
         cluster.assign(delivery)
     });
     let none = Triggers { schedules: [].into(), follows: [].into(), ..triggers() };
@@ -248,7 +251,7 @@ fn outdated_triggers_are_ignored() {
 #[test]
 fn a_workflow_follows_another_at_most_three_in_a_row() {
     let mut cluster = Cluster::new();
-    cluster.event(Event::of(EventKind::Push), vec![run(1, vec![NewJob::named("a")])], Some(triggers()));
+    cluster.event(Event::new(EventKind::Push), vec![run(1, vec![NewJob::named("a")])], Some(triggers()));
     for id in 1..=4_u128 {
         cluster.finish(job(id, 0), Outcome::Succeeded);
         let pending: Vec<_> = cluster.state.pending_deliveries.iter().map(|(id, ())| *id).collect();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use domain::JobState::{Finished, Queued};
 use domain::limits::MISSING_LABELS_MILLIS;
 use domain::{
-    Capacity, ExpireJobs, Machine, NewJob, NodeFacts, Outcome, Policy, PutPolicy, RerunScope, Resources,
-    RunId, RunKey, Timestamp,
+    Capacity, ExpireJobs, Machine, NewJob, NodeRegistration, Outcome, Policy, PutPolicy, RerunScope,
+    Resources, RunId, RunKey, Timestamp,
 };
 
 use crate::support::{Cluster, NODE, START, job, node_facts, rerun, run, submit};
@@ -25,7 +25,7 @@ fn set_policy(cluster: &mut Cluster, change: impl FnOnce(&mut Policy)) {
 fn fair_part_of_memory_is_reserved_and_never_taken_from_another_job() {
     let mut cluster = Cluster::of_third_release();
     let capacity = Capacity { resources: Resources { cpu_millis: 16_000, memory_mib: 18_000 }, slots: 4 };
-    cluster.register(NodeFacts { capacity, ..node_facts(NODE.0, "0.3.0") });
+    cluster.register(NodeRegistration { capacity, ..node_facts(NODE.0, "0.3.0") });
     let resources = Resources { cpu_millis: 1000, memory_mib: 10_000 };
     let sized = NewJob { resources, is_unsized: false.into(), ..on("sized", "linux") };
     cluster.push(vec![run(1, vec![sized, on("a", "linux"), on("b", "linux")])]);

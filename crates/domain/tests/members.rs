@@ -1,6 +1,8 @@
 //! Join tokens, admitted nodes and removed nodes.
 
-use domain::{ClusterId, Command, NodeFacts, NodeId, Refusal, Reply, Timestamp, TokenId, invariants, limits};
+use domain::{
+    ClusterId, Command, NodeId, NodeRegistration, Refusal, Reply, Timestamp, TokenId, invariants, limits,
+};
 
 use crate::support::{Cluster, node_facts};
 
@@ -27,7 +29,7 @@ fn join(node: u64, name: &str) -> Command {
 
 fn register(node: u64, name: &str) -> Command {
     let name = name.parse().expect("a good name");
-    Command::RegisterNode(NodeFacts { name, ..node_facts(node, "0.1.0") })
+    Command::RegisterNode(NodeRegistration { name, ..node_facts(node, "0.1.0") })
 }
 
 fn remove(node: u64, name: &str) -> Command {

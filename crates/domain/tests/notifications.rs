@@ -2,18 +2,24 @@
 
 use domain::Outcome::{Cancelled, Failed, Succeeded, TimedOut};
 use domain::{
-    Command, Event, EventKind, NewJob, NewRun, Outcome, PutRule, RemoveRule, ReportNotification, RerunScope,
-    Rule, RunId, SendResult, Target, limits,
+    Command, Event, EventKind, NewJob, NewRun, NotificationRule, NotificationTarget, Outcome, PutRule,
+    RemoveRule, ReportNotification, RerunScope, RunId, SendResult, limits,
 };
 
 use crate::support;
 use crate::support::{Cluster, MAIN, expanded, job, push_to_main, rerun, run};
 
-fn rule(name: &str, change: impl FnOnce(&mut Rule)) -> PutRule {
+fn rule(name: &str, change: impl FnOnce(&mut NotificationRule)) -> PutRule {
     let (repos, branches) = Default::default();
-    let target = Target::Mail { to: vec!["a@example.com".to_owned()] };
-    let mut rule =
-        Rule { repos, branches, pull_requests: false, on_failure: true, on_recovery: true, target };
+    let target = NotificationTarget::Mail { to: vec!["a@example.com".to_owned()] };
+    let mut rule = NotificationRule {
+        repos,
+        branches,
+        pull_requests: false,
+        on_failure: true,
+        on_recovery: true,
+        target,
+    };
     change(&mut rule);
     PutRule { name: name.into(), rule }
 }
@@ -26,7 +32,7 @@ fn cluster() -> Cluster {
 }
 
 fn on(git_ref: &str, kind: EventKind) -> Event {
-    Event { git_ref: git_ref.to_owned(), ..Event::of(kind) }
+    Event { git_ref: git_ref.to_owned(), ..Event::new(kind) }
 }
 
 fn scheduled(cron: &str) -> Event {
@@ -184,7 +190,7 @@ fn wrong_rules_are_refused_with_their_cause() {
         (rule("all", |rule| rule.repos.extend("o/typo".parse())), "no repository o/typo"),
         (rule("all", |rule| rule.branches.push("main,dev".to_owned())), "one name"),
         (rule("all", |rule| (rule.on_failure, rule.on_recovery) = (false, false)), "failure, recovery"),
-        (rule("all", |rule| rule.target = Target::Mail { to: Vec::new() }), "0 entries"),
+        (rule("all", |rule| rule.target = NotificationTarget::Mail { to: Vec::new() }), "0 entries"),
     ] {
         assert!(cluster.refused(wrong).contains(cause), "{cause}");
     }

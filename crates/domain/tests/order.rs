@@ -144,7 +144,7 @@ fn runs_are_numbered_for_each_workflow_without_reusing_numbers() {
     };
     let numbers = |cluster: &Cluster, id: u128| {
         let run = cluster.state.runs.get(&RunId(id)).expect("it is there");
-        (run.number, run.number_of_workflow())
+        (run.number, run.workflow_run_number())
     };
     push(&mut cluster, 1, &["a.yml", "b.yml"]);
     assert_eq!((numbers(&cluster, 10), numbers(&cluster, 11)), ((1, 1), (2, 2)));
@@ -159,7 +159,7 @@ fn runs_are_numbered_for_each_workflow_without_reusing_numbers() {
     // A repository that is registered now begins with 1.
     cluster.done(domain::RemoveRepo { id: REPO });
     assert_eq!(cluster.state.workflow_runs.len(), 0);
-    assert_eq!(cluster.state.next_of_workflow(REPO, "a.yml"), 1);
+    assert_eq!(cluster.state.next_workflow_run_number(REPO, "a.yml"), 1);
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn a_run_of_a_fork_is_not_ended_by_a_newer_one_that_nobody_approved() {
         let event = Event {
             git_ref: "refs/pull/7/head".to_owned(),
             from_fork: true,
-            ..Event::of(EventKind::PullRequest)
+            ..Event::new(EventKind::PullRequest)
         };
         let delivery = cluster.accept(id, event);
         cluster.expand(delivery, vec![grouped(id, false)], None);

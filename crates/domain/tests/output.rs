@@ -2,7 +2,8 @@
 
 use domain::{
     AddCopies, AttemptId, Blob, BootId, CopyLocation, DropCopies, ExpireArtifacts, FreeSlot, JobId, NewJob,
-    NodeFacts, NodeId, Outcome, Pack, PutArtifact, Replicas, RerunScope, Retry, RunId, SealLogs, SealedLog,
+    NodeId, NodeRegistration, Outcome, Pack, PutArtifact, ReplicaPolicy, RerunScope, Retry, RunId, SealLogs,
+    SealedLog,
 };
 
 use crate::support;
@@ -21,9 +22,9 @@ fn running(zones: &[&str]) -> Cluster {
     let mut cluster = Cluster::of_second_release();
     for (n, zone) in (1..).zip(zones) {
         let labels = [format!("zone={zone}")].into_iter().collect();
-        cluster.register(NodeFacts { labels, ..node_facts(n, "0.2.0") });
+        cluster.register(NodeRegistration { labels, ..node_facts(n, "0.2.0") });
     }
-    let jobs = ["a", "b"].map(|name| NewJob { retry: Retry::of_losses(3), ..NewJob::named(name) });
+    let jobs = ["a", "b"].map(|name| NewJob { retry: Retry::only_on_loss(3), ..NewJob::named(name) });
     cluster.push(vec![run(1, jobs.into())]);
     cluster.start(job(1, 0));
     cluster.start(job(1, 1));
@@ -100,7 +101,7 @@ fn job_that_waits_for_copies_takes_no_slot() {
 #[test]
 fn copies_go_to_another_zone_and_spread_evenly() {
     let cluster = running(&["a", "a", "b", "b"]);
-    let replicas = Replicas::new(&cluster.state, 2);
+    let replicas = ReplicaPolicy::new(&cluster.state, 2);
     let chosen: Vec<_> = (0..200).map(|n| replicas.candidates(&[n; 32], &at(&[1]))[0].0).collect();
     let count = |node| chosen.iter().filter(|chosen| **chosen == node).count();
     assert!(count(3) > 75 && count(4) > 75 && count(2) == 0, "{chosen:?}");
@@ -116,7 +117,7 @@ fn two_nodes_cannot_both_give_up_the_surplus_copy() {
     for n in 1..=2 {
         cluster.done(DropCopies { node: NodeId(n), digests: vec![[1; 32]], keep: Some(2) });
     }
-    assert_eq!(cluster.state.places(&[1; 32]), at(&[2, 3]));
+    assert_eq!(cluster.state.copy_locations(&[1; 32]), at(&[2, 3]));
 }
 
 #[test]
@@ -151,7 +152,7 @@ fn reused_artifact_counts_once_and_outlives_its_first_run() {
     cluster.reply(rerun(3, 2, RerunScope::Failed).into());
     cluster.done(domain::ForgetRuns { runs: vec![RunId(1), RunId(2)] });
     let left: Vec<_> = cluster.state.artifacts_of_run(RunId(3)).values().map(|(_, entry)| **entry).collect();
-    assert_eq!((left, cluster.state.places(&blob(1).digest)), (vec![dist], &at(&[1])[..]));
+    assert_eq!((left, cluster.state.copy_locations(&blob(1).digest)), (vec![dist], &at(&[1])[..]));
     assert_eq!(cluster.state.artifact_bytes.get(&Some(support::REPO)), Some(&20));
     cluster.finish(job(3, 1), Outcome::Succeeded);
     cluster.done(domain::ForgetRuns { runs: vec![RunId(3)] });

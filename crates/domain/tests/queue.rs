@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use domain::{
-    Allowance, AnnounceContents, AnnounceTraits, BootId, CacheEntry, Capacity, Contents, DeliveryId,
-    FreeSlot, JobState, Labels, Limits, NewJob, NodeFacts, NodeId, NodeTraits, Outcome, Planner, Policy,
-    PutPolicy, Reason, Release, Reply, RepoGroup, RepoId, Requirements, Reserve, Resources, Retry, RunId,
-    Scope, Strategy, Timestamp, Waits,
+    Allowance, AnnounceContents, AnnounceTraits, BootId, CacheEntry, Capacity, DeliveryId, FreeSlot,
+    JobState, Labels, Limits, NewJob, NodeContents, NodeId, NodeProperties, NodeRegistration, Outcome,
+    Planner, Policy, PutPolicy, Release, Reply, RepoGroup, RepoId, Requirements, Reserve, Resources, Retry,
+    RunId, Scope, Strategy, Timestamp, WaitExplainer, WaitReason,
 };
 
 use crate::support;
@@ -22,8 +22,9 @@ fn cluster(nodes: u64, slots: u16) -> Cluster {
     let mut cluster = Cluster::of_second_release();
     let capacity =
         Capacity { resources: Resources { cpu_millis: u32::from(slots) * 1000, memory_mib: 1000 }, slots };
-    (1..=nodes)
-        .for_each(|node| cluster.register(NodeFacts { capacity, ..support::node_facts(node, "0.2.0") }));
+    (1..=nodes).for_each(|node| {
+        cluster.register(NodeRegistration { capacity, ..support::node_facts(node, "0.2.0") })
+    });
     cluster.reply(support::put_named_repo(OTHER, "o/other"));
     cluster
 }
@@ -49,8 +50,8 @@ fn group(pattern: &str, limits: Limits) -> RepoGroup {
     RepoGroup { repos: vec![pattern.to_owned()], allowance: Allowance { weight: None, limits } }
 }
 
-fn traits(node: u64, change: impl FnOnce(&mut NodeTraits)) -> AnnounceTraits {
-    let mut traits = NodeTraits::default();
+fn traits(node: u64, change: impl FnOnce(&mut NodeProperties)) -> AnnounceTraits {
+    let mut traits = NodeProperties::default();
     change(&mut traits);
     AnnounceTraits { node: NodeId(node), boot: BootId(1), traits: Arc::new(traits) }
 }
@@ -94,7 +95,7 @@ fn a_point_of_priority_is_worth_a_minute_of_waiting() {
     cluster.at(START + 10 * MINUTE - 1).add(REPO, [2], &plain(10, 1));
     cluster.at(START + 10 * MINUTE + 1).add(REPO, [3], &plain(10, 1));
     cluster.at(START + 101 * MINUTE).add(REPO, [4], &plain(100, 1));
-    let explained = Waits::new(&cluster.state, cluster.state.now).explain(job(1, 0)).unwrap();
+    let explained = WaitExplainer::new(&cluster.state, cluster.state.now).explain(job(1, 0)).unwrap();
     assert_eq!((explained.position, explained.due), (2, Timestamp(START + 100 * MINUTE)));
     assert_eq!(cluster.schedule(), [2, 1, 3, 4]);
 }
@@ -184,7 +185,7 @@ fn a_push_takes_the_open_jobs_of_unapproved_runs_and_of_the_run_that_it_cancels(
 fn labels_give_an_attribute_several_values() {
     let mut cluster = cluster(1, 1);
     let labels = Labels::from_iter(["linux", "java", "java=17", "java=21"]);
-    cluster.register(NodeFacts { labels, ..support::node_facts(2, "0.2.0") });
+    cluster.register(NodeRegistration { labels, ..support::node_facts(2, "0.2.0") });
     cluster.add(REPO, [1], &asking(|it| it.require = "java == 17 && java > 20".parse().ok()));
     assert_eq!(cluster.planned_nodes(), [2]);
 }
@@ -253,7 +254,7 @@ fn a_pool_packs_or_spreads() {
 #[test]
 fn warm_nodes_are_preferred_until_they_are_much_busier() {
     let mut cluster = cluster(3, 8);
-    let contents = Contents { images: ["rust:1".into()].into(), sources: [REPO].into() };
+    let contents = NodeContents { images: ["rust:1".into()].into(), sources: [REPO].into() };
     cluster.done(AnnounceContents { node: NodeId(3), contents: Arc::new(contents) });
     let (scope, key, at) = (support::MAIN.to_owned(), "k".to_owned(), Timestamp(START));
     let entry = CacheEntry {
@@ -267,7 +268,7 @@ fn warm_nodes_are_preferred_until_they_are_much_busier() {
         used_at: at,
         trust: None.into(),
     };
-    cluster.done(domain::PutCache { repo: REPO, entry, most_bytes: 9 });
+    cluster.done(domain::PutCache { repo: REPO, entry, max_bytes: 9 });
     cluster.add(REPO, 1..=4, &NewJob { image: Some("rust:1".into()).into(), ..plain(0, 1) });
     assert_eq!(cluster.planned_nodes(), [3, 2, 3, 1]);
 }
@@ -278,7 +279,7 @@ fn each_device_has_one_job_until_its_containers_are_gone() {
     cluster.done(traits(1, |it| it.devices = [("gpu".into(), ["a".into(), "b".into()].into())].into()));
     cluster.add(REPO, 1..=3, &asking(|it| it.devices = [("gpu".into(), 1)].into()));
     assert_eq!(cluster.schedule(), [1, 2]);
-    let rejected = Waits::new(&cluster.state, cluster.state.now).explain(job(3, 0)).unwrap().rejected;
+    let rejected = WaitExplainer::new(&cluster.state, cluster.state.now).explain(job(3, 0)).unwrap().rejected;
     assert_eq!(rejected, [("full", "it is full: not enough free gpu devices".to_owned(), vec![NODE])]);
     let second = cluster.state.jobs.get(&job(2, 0)).unwrap();
     let free = FreeSlot { attempt: second.attempt_id(job(2, 0)), fence: second.fence, node: NODE };
@@ -297,14 +298,14 @@ fn small_jobs_pass_a_large_one_only_until_it_is_due() {
     assert_eq!(cluster.schedule(), [1, 3]);
     assert_eq!(cluster.at(START + 10 * MINUTE - 1).end(1), [4]);
     assert_eq!(cluster.at(START + 10 * MINUTE).end(3), NONE);
-    assert_eq!(cluster.why(job(2, 0)), Some(Reason::Reserved { node: "n1".parse().unwrap() }));
+    assert_eq!(cluster.why(job(2, 0)), Some(WaitReason::Reserved { node: "n1".parse().unwrap() }));
     assert_eq!(cluster.end(4), [2]);
 }
 
 #[test]
 fn preemption_takes_only_willing_jobs_once_and_within_the_budget() {
     let mut cluster = cluster(1, 3);
-    let willing = NewJob { retry: Retry::of_losses(1), ..asking(|it| it.preemptible = true) };
+    let willing = NewJob { retry: Retry::only_on_loss(1), ..asking(|it| it.preemptible = true) };
     cluster.add(REPO, [1], &plain(-50, 1));
     cluster.add(REPO, [2], &willing);
     cluster.add(REPO, [3], &NewJob { priority: -10, ..willing });

@@ -19,7 +19,7 @@ fn registered(versions: &[&str]) -> Cluster {
 }
 
 fn later() -> Command {
-    Reseal { repo: RepoId(1), was: Sealed::default(), now: Sealed::default() }.into()
+    Reseal { repo: RepoId(1), old: Sealed::default(), new: Sealed::default() }.into()
 }
 
 #[test]
@@ -30,9 +30,9 @@ fn next_release_is_the_lowest_of_all_nodes() {
     assert_eq!(mixed.state.next_release(), Some(Release { major: 0, minor: 9 }));
     assert_eq!(registered(&["0.2.0", "0.1.9"]).state.next_release(), None);
     for odd in ["", "test", "1", "1.x", "-1.0", "99999.0"] {
-        assert_eq!(Release::of(odd), Release::FIRST, "{odd:?}");
+        assert_eq!(Release::from_version(odd), Release::FIRST, "{odd:?}");
     }
-    assert_eq!(Release::of("2.5.0-rc.1"), Release { major: 2, minor: 5 });
+    assert_eq!(Release::from_version("2.5.0-rc.1"), Release { major: 2, minor: 5 });
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn lost_and_unregistered_nodes_hold_the_release_back() {
 fn the_release_rises_once_all_have_it_and_never_falls() {
     let mut cluster = registered(&["0.2.0", "0.1.0"]);
     let before = cluster.state.hash();
-    assert_eq!(cluster.state.knows(&later()), Err((SECOND, Release::FIRST)));
+    assert_eq!(cluster.state.check_release(&later()), Err((SECOND, Release::FIRST)));
     let raise = |to| RaiseRelease { to };
     assert!(matches!(cluster.apply(raise(SECOND)), Reply::Refused(Refusal::WrongState { .. })));
     assert_eq!((cluster.state.release, cluster.state.hash()), (Release::FIRST, before));
@@ -64,7 +64,7 @@ fn the_release_rises_once_all_have_it_and_never_falls() {
     assert!(matches!(cluster.apply(raise(Release { major: 0, minor: 3 })), Reply::Refused(_)));
     cluster.done(raise(SECOND));
     assert_ne!(cluster.state.hash(), before);
-    assert_eq!((cluster.state.release, cluster.state.knows(&later())), (SECOND, Ok(())));
+    assert_eq!((cluster.state.release, cluster.state.check_release(&later())), (SECOND, Ok(())));
     assert!(matches!(cluster.apply(raise(SECOND)), Reply::Refused(_)));
 
     // A node of an earlier release could no longer read the log.

@@ -19,7 +19,7 @@ fn with_a_placed_job() -> (Cluster, Fence) {
     for node in 1..=2 {
         cluster.at(HOUR).register(node_facts(node, "0.1.0"));
     }
-    let job = NewJob { retry: Retry::of_losses(3), ..NewJob::named("job") };
+    let job = NewJob { retry: Retry::only_on_loss(3), ..NewJob::named("job") };
     cluster.reply(submit(run(JOB.run.0, vec![job])));
     cluster.place(JOB);
     let fence = Fence(cluster.index);

@@ -3,7 +3,7 @@
 use domain::JobState::{Deciding, Finished, Held, Open, Queued, Waiting};
 use domain::Outcome::{Cancelled, Failed, Succeeded, TimedOut};
 use domain::{
-    Concurrency, Condition, Event, Hold, JobForm, JobId, JobState, NewJob, NewRun, Reply, RerunJobs,
+    Concurrency, Condition, Event, HoldReason, JobForm, JobId, JobState, NewJob, NewRun, Reply, RerunJobs,
     RerunScope, RunId, Verdict,
 };
 
@@ -112,15 +112,18 @@ fn rerun_of_a_fork_needs_no_approval_but_its_review_and_its_turn() {
     cluster.finish(job(1, 0), Succeeded);
     cluster.done(domain::ReviewJob { job: job(1, 1), approve: true, sender: "s".to_owned() });
     cluster.finish(job(1, 1), Failed);
-    for (id, hold) in [(2, Hold::Review), (3, Hold::RunGroup)] {
+    for (id, hold) in [(2, HoldReason::Review), (3, HoldReason::RunGroup)] {
         cluster.reply(rerun(id, 1, RerunScope::Failed).into());
-        assert_eq!((cluster.states(id), cluster.state.hold(job(id, 1))), (vec![GREEN, Held], Some(hold)));
+        assert_eq!(
+            (cluster.states(id), cluster.state.hold_reason(job(id, 1))),
+            (vec![GREEN, Held], Some(hold))
+        );
     }
 }
 
 #[test]
 fn attempts_count_on_after_a_loss_even_if_nothing_is_reused() {
-    let mut cluster = pushed(vec![NewJob { retry: domain::Retry::of_losses(3), ..needing("a", &[]) }]);
+    let mut cluster = pushed(vec![NewJob { retry: domain::Retry::only_on_loss(3), ..needing("a", &[]) }]);
     cluster.finish(job(1, 0), domain::Outcome::Lost);
     for (of, attempts) in [(1, 2), (2, 3)] {
         cluster.finish(job(of, 0), Failed);
@@ -152,7 +155,7 @@ fn only_lasting_jobs_of_a_begun_run_are_announced_to_outlive_a_cancel() {
     ];
     let mut cluster = pushed(jobs.clone());
     cluster.start(job(1, 0));
-    assert_eq!(cluster.state.jobs_after_cancel(RunId(1)), [job(1, 1)]);
+    assert_eq!(cluster.state.jobs_surviving_cancel(RunId(1)), [job(1, 1)]);
     cluster.event(Event { from_fork: true, ..push_to_main() }, vec![run(2, jobs)], None);
-    assert_eq!(cluster.state.jobs_after_cancel(RunId(2)), []);
+    assert_eq!(cluster.state.jobs_surviving_cancel(RunId(2)), []);
 }

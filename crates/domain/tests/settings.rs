@@ -28,7 +28,10 @@ fn value_is_kept_until_all_voters_have_another() {
     for node in [1, 2] {
         announce(&mut cluster, node, 1);
         let state = &cluster.state;
-        assert_eq!((state.agreed(&RETENTION_HOURS), state.largest(&RETENTION_HOURS)), (Some(720), 720));
+        assert_eq!(
+            (state.agreed_setting(&RETENTION_HOURS), state.largest_setting(&RETENTION_HOURS)),
+            (Some(720), 720)
+        );
         assert!(
             state.deviates(NodeId(node), &RETENTION_HOURS) && !state.deviates(NodeId(3), &RETENTION_HOURS)
         );
@@ -38,7 +41,7 @@ fn value_is_kept_until_all_voters_have_another() {
     assert_eq!(difference.values[&Value::Number(1)], ALL[..2]);
     announce(&mut cluster, 3, 1);
     assert_eq!(
-        (cluster.state.agreed(&RETENTION_HOURS), cluster.state.largest(&RETENTION_HOURS)),
+        (cluster.state.agreed_setting(&RETENTION_HOURS), cluster.state.largest_setting(&RETENTION_HOURS)),
         (Some(1), 1)
     );
     assert_eq!(cluster.state.differing_settings(), []);
@@ -49,7 +52,7 @@ fn longer_retention_of_one_node_holds_deletions_back_at_once() {
     let mut cluster = with_hours(&[1, 1, 1]);
     announce(&mut cluster, 2, 720);
     assert_eq!(
-        (cluster.state.agreed(&RETENTION_HOURS), cluster.state.largest(&RETENTION_HOURS)),
+        (cluster.state.agreed_setting(&RETENTION_HOURS), cluster.state.largest_setting(&RETENTION_HOURS)),
         (Some(1), 720)
     );
 }
@@ -60,7 +63,7 @@ fn nothing_may_be_deleted_before_the_voters_have_agreed() {
         assert!(!with_hours(hours).state.may_delete_by(&RETENTION_HOURS), "{hours:?}");
     }
     // One difference does not hold up the other settings.
-    assert_eq!(with_hours(&[720, 1, 720]).state.agreed(&COMMITS_ONLY), Some(true));
+    assert_eq!(with_hours(&[720, 1, 720]).state.agreed_setting(&COMMITS_ONLY), Some(true));
 }
 
 #[test]
@@ -74,6 +77,6 @@ fn only_member_follows_its_own_configuration() {
         });
     }
     let state = &cluster.state;
-    assert_eq!((state.agreed(&RETENTION_HOURS), state.largest(&RETENTION_HOURS)), (None, 0));
+    assert_eq!((state.agreed_setting(&RETENTION_HOURS), state.largest_setting(&RETENTION_HOURS)), (None, 0));
     assert!(state.may_delete_by(&RETENTION_HOURS) && state.differing_settings().is_empty());
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use domain::JobState::{Finished, Held, Queued};
 use domain::TrustLevel::{Branch, Fork, OutsideEvent, ProtectedRef};
 use domain::{
-    Command, Event, EventKind, Hold, NewJob, Outcome, PutLimitedSecret, Reply, RepoId, RerunScope, Resource,
-    Sealed, SecretLimits, TrustLevel,
+    Command, Event, EventKind, HoldReason, NewJob, Outcome, PutLimitedSecret, Reply, RepoId, RerunScope,
+    Resource, Sealed, SecretLimits, TrustLevel,
 };
 
 use crate::support::{self, Cluster, REPO, START, job, put_repo, run};
@@ -56,7 +56,7 @@ fn level_follows_from_event_sender_ref_and_cause() {
         (WorkflowRun, "ann", true, Some(ProtectedRef), ProtectedRef),
         (WorkflowRun, "ann", true, None, OutsideEvent),
     ] {
-        let event = Event { sender: sender.to_owned(), ..Event::of(kind) };
+        let event = Event { sender: sender.to_owned(), ..Event::new(kind) };
         assert_eq!(
             TrustLevel::decide(&event, is_protected, cause),
             wanted,
@@ -109,7 +109,7 @@ fn wait_timer_runs_once_and_beside_the_review() {
     cluster.push(vec![run(1, vec![deploy()]), run(2, vec![deploy()])]);
     let id = job(1, 0);
     cluster.at(START + 59_999).done(domain::ReviewJob { job: id, approve: true, sender: "ada".to_owned() });
-    assert_eq!(cluster.state.hold(id), Some(Hold::WaitTimer));
+    assert_eq!(cluster.state.hold_reason(id), Some(HoldReason::WaitTimer));
     cluster.refused(domain::EndBackoff { job: id });
     cluster.at(START + 60_000).done(domain::EndBackoff { job: id });
     cluster.done(domain::PauseRun { run: id.run, sender: "ada".to_owned() });

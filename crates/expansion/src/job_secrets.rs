@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{CloneAs, ClusterState, Event, JobId, Repo, RepoId, Resource, Sealed, SecretLimits, Target};
+use domain::{
+    CloneCredential, ClusterState, Event, JobId, NotificationTarget, Repo, RepoId, Resource, Sealed,
+    SecretLimits,
+};
 
-use secrets::{Purpose, Unopened, Vault};
+use secrets::{OpenError, Purpose, Vault};
 
 /// Why a job lacks a secret. The message never contains the secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -14,7 +17,7 @@ pub enum SecretError {
         name: String,
         /// The repository's name.
         repo: String,
-        source: Unopened,
+        source: OpenError,
     },
     #[error("failed to get a token for the job: {0}")]
     Token(String),
@@ -85,20 +88,27 @@ impl JobSecrets {
 }
 
 fn admits(SecretLimits { refs, events, workflows }: &SecretLimits, event: &Event, path: &str) -> bool {
-    event.is_on(refs)
+    event.matches_refs(refs)
         && (events.is_empty() || events.contains(&event.kind))
-        && (workflows.is_empty() || workflows.iter().any(|wanted| workflow::is_at(path, wanted)))
+        && (workflows.is_empty()
+            || workflows.iter().any(|wanted| workflow::matches_workflow_path(path, wanted)))
 }
 
 #[must_use]
-pub fn of_job(vault: &Vault, state: &ClusterState, repo: RepoId, job: JobId, event: &Event) -> JobSecrets {
+pub fn open_for_job(
+    vault: &Vault,
+    state: &ClusterState,
+    repo: RepoId,
+    job: JobId,
+    event: &Event,
+) -> JobSecrets {
     let path = state.runs.get(&job.run).map_or("", |run| &run.path);
     JobSecrets::open(vault, state, repo, event, path, state.granted_environment(job))
 }
 
 /// A secret as it is stored: sealed.
 #[derive(Debug, Clone, Copy)]
-pub struct Kept<'a> {
+pub struct StoredSecret<'a> {
     /// None for a secret of a notification rule.
     pub repo: Option<RepoId>,
     /// The name that it was sealed for.
@@ -109,15 +119,20 @@ pub struct Kept<'a> {
 
 /// All sealed values in the state: secrets of jobs and environments, of webhooks, for git servers, for
 /// forges and of notification rules.
-pub fn kept(state: &ClusterState) -> impl Iterator<Item = Kept<'_>> {
+pub fn stored_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_>> {
     let job_secrets = state.secrets.iter().filter_map(|((repo, secret), sealed)| {
         let name = state.repos.get(repo)?.name.as_str();
-        Some(Kept { repo: Some(*repo), name, purpose: Purpose::Jobs(secret), sealed })
+        Some(StoredSecret { repo: Some(*repo), name, purpose: Purpose::Jobs(secret), sealed })
     });
     let environment_secrets =
         state.environment_secrets.iter().filter_map(|((repo, environment, secret), sealed)| {
             let name = state.repos.get(repo)?.name.as_str();
-            Some(Kept { repo: Some(*repo), name, purpose: Purpose::Environment(environment, secret), sealed })
+            Some(StoredSecret {
+                repo: Some(*repo),
+                name,
+                purpose: Purpose::Environment(environment, secret),
+                sealed,
+            })
         });
     let notification_secrets =
         state.rules.iter().filter_map(|(name, record)| rule_secrets(name, &record.rule.target)).flatten();
@@ -130,21 +145,31 @@ pub fn kept(state: &ClusterState) -> impl Iterator<Item = Kept<'_>> {
         .chain(notification_secrets)
 }
 
-fn rule_secrets<'a>(rule: &'a str, target: &'a Target) -> Option<[Kept<'a>; 2]> {
-    let Target::Webhook { url, secret, .. } = target else { return None };
+fn rule_secrets<'a>(rule: &'a str, target: &'a NotificationTarget) -> Option<[StoredSecret<'a>; 2]> {
+    let NotificationTarget::Webhook { url, secret, .. } = target else { return None };
     let both = [(Purpose::RuleUrl(rule), url), (Purpose::RuleSecret(rule), secret)];
-    Some(both.map(|(purpose, sealed)| Kept { repo: None, name: secrets::RULES, purpose, sealed }))
+    Some(both.map(|(purpose, sealed)| StoredSecret {
+        repo: None,
+        name: secrets::NOTIFICATION_RULES_SCOPE,
+        purpose,
+        sealed,
+    }))
 }
 
-fn repository_secrets(id: RepoId, repo: &Repo) -> impl Iterator<Item = Kept<'_>> {
+fn repository_secrets(id: RepoId, repo: &Repo) -> impl Iterator<Item = StoredSecret<'_>> {
     let clone = match &repo.access.clone {
-        CloneAs::Nobody => None,
-        CloneAs::Token(sealed) | CloneAs::Key(sealed) => Some((Purpose::Fetching, sealed)),
+        CloneCredential::Nobody => None,
+        CloneCredential::Token(sealed) | CloneCredential::Key(sealed) => Some((Purpose::Fetching, sealed)),
     };
     let status = repo.access.status.as_ref().map(|status| (Purpose::Statuses, &status.token));
     let all = [Some((Purpose::Webhooks, &repo.webhook_secret)), clone, status];
     let name = repo.name.as_str();
-    all.into_iter().flatten().map(move |(purpose, sealed)| Kept { repo: Some(id), name, purpose, sealed })
+    all.into_iter().flatten().map(move |(purpose, sealed)| StoredSecret {
+        repo: Some(id),
+        name,
+        purpose,
+        sealed,
+    })
 }
 
 #[cfg(test)]
@@ -194,11 +219,11 @@ mod tests {
             let put = Command::from(domain::PutSecret { repo: RepoId(repo), name: name.to_owned(), value });
             assert_eq!(apply(put), Reply::Done);
         }
-        let push = Event::of(EventKind::Push);
+        let push = Event::new(EventKind::Push);
         let given = secrets(&vault, &state, RepoId(1), &push);
         let wanted = [("A", "1"), ("B_2", "two\nlines")].map(|(k, v)| (k.to_owned(), Ok(v.to_owned())));
         assert_eq!(given, BTreeMap::from(wanted));
-        let fork = Event { from_fork: true, ..Event::of(EventKind::PullRequest) };
+        let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
         assert!(secrets(&vault, &state, RepoId(1), &fork).is_empty());
         assert!(secrets(&vault, &state, RepoId(3), &push).is_empty());
         // A secret sealed with another key is missing, with the reason. The others are present.
@@ -210,7 +235,7 @@ mod tests {
         assert_eq!(given["A"], Ok("new".to_owned()));
         let error = given["B_2"].clone().unwrap_err().to_string();
         assert!(error.contains("the secret B_2 of app") && error.contains("secrets.key_file"), "{error}");
-        assert_eq!(kept(&state).count(), 5);
+        assert_eq!(stored_secrets(&state).count(), 5);
         Ok(())
     }
 }

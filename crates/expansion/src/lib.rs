@@ -6,6 +6,6 @@ pub mod contexts;
 pub mod delivery;
 pub mod isolation;
 pub mod job_secrets;
-pub mod mint;
 pub mod published;
+pub mod run_factory;
 pub mod traced;

@@ -9,7 +9,7 @@ use workflow::Remote;
 
 /// What the configuration says about actions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Rules {
+pub struct ActionRules {
     /// URL of the server with actions named `OWNER/NAME`.
     pub source: String,
     /// URLs of other servers, by owner.
@@ -30,17 +30,19 @@ pub fn shared_repositories(
     event: &Event,
 ) -> Vec<CloneUrl> {
     let sharing = state.repos.iter().filter(|(_, repo)| repo.shares_actions_with(user, event));
-    sharing.filter_map(|(_, repo)| mirrors.url_of(repo).ok()).collect()
+    sharing.filter_map(|(_, repo)| mirrors.clone_url(repo).ok()).collect()
 }
 
-impl Rules {
+impl ActionRules {
     /// Replaces this node's values by those of the cluster.
     #[must_use]
     pub fn in_force(&self, state: &ClusterState) -> Self {
         Self {
-            allowed: state.agreed(&settings::ALLOWED_ACTIONS).unwrap_or_else(|| self.allowed.clone()),
-            commits_only: state.agreed(&settings::COMMITS_ONLY).unwrap_or(self.commits_only),
-            prefer_javascript: state.agreed(&settings::PREFER_JAVASCRIPT).unwrap_or(self.prefer_javascript),
+            allowed: state.agreed_setting(&settings::ALLOWED_ACTIONS).unwrap_or_else(|| self.allowed.clone()),
+            commits_only: state.agreed_setting(&settings::COMMITS_ONLY).unwrap_or(self.commits_only),
+            prefer_javascript: state
+                .agreed_setting(&settings::PREFER_JAVASCRIPT)
+                .unwrap_or(self.prefer_javascript),
             ..self.clone()
         }
     }
@@ -105,15 +107,15 @@ fn matches(pattern: &str, name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn rules() -> Rules {
-        Rules {
+    fn rules() -> ActionRules {
+        ActionRules {
             source: "https://github.com/".to_owned(),
             sources: [("acme".to_owned(), "https://git.acme.example/mirrors".to_owned())].into(),
-            ..Rules::default()
+            ..ActionRules::default()
         }
     }
 
-    fn found(rules: &Rules, uses: &str) -> Result<(String, Trust), String> {
+    fn found(rules: &ActionRules, uses: &str) -> Result<(String, Trust), String> {
         let remote = Remote::parse(uses).ok_or("not the name of an action")?;
         rules.repository(&remote, &[]).map(|found| (found.url.redacted(), found.trust))
     }
@@ -124,9 +126,9 @@ mod tests {
         let remote = |uses| Remote::parse(uses).ok_or("not the name of an action");
         let found = rules().repository(&remote("acme/other@v1")?, &shared)?;
         assert_eq!(found.url.redacted(), "https://git.acme.example/mirrors/acme/other");
-        let found = Rules { sources: BTreeMap::new(), ..rules() }
+        let found = ActionRules { sources: BTreeMap::new(), ..rules() }
             .repository(&remote("acme/private/sub@v1")?, &shared)?;
-        assert_eq!(found.url.written_token(), shared[0].written_token());
+        assert_eq!(found.url.embedded_token(), shared[0].embedded_token());
         Ok(())
     }
 
@@ -145,7 +147,7 @@ mod tests {
     #[test]
     fn action_outside_the_rules_is_refused_with_the_setting() {
         let allowed = ["actions/*", "docker/build-push-action"].map(str::to_owned).to_vec();
-        let strict = Rules { allowed, commits_only: true, ..rules() };
+        let strict = ActionRules { allowed, commits_only: true, ..rules() };
         let commit = "c".repeat(40);
         for name in ["actions/cache", "Docker/Build-Push-Action"] {
             assert!(found(&strict, &format!("{name}@{commit}")).is_ok(), "{name}");

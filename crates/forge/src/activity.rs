@@ -112,7 +112,7 @@ pub(crate) struct Comment<'a> {
 
 impl Comment<'_> {
     pub(crate) fn to_json(&self) -> Value {
-        json!({ "body": self.body, "html_url": self.url, "user": { "login": self.author.shown() } })
+        json!({ "body": self.body, "html_url": self.url, "user": { "login": self.author.login_or_name() } })
     }
 
     /// Turns the pull request that was read from the payload into a comment on it.

@@ -22,14 +22,14 @@ const LIFETIME_SECONDS: u64 = 300;
 /// The part of a JSON Web Token that the app's key signs, with RSA and SHA-256. `app` is the app's client id or id, `now`
 /// is in seconds since 1970.
 #[must_use]
-pub fn unsigned(app: &str, now: u64) -> String {
+pub fn jwt_signing_input(app: &str, now: u64) -> String {
     let encode = |json: serde_json::Value| URL_SAFE_NO_PAD.encode(json.to_string());
     let claims = json!({ "iat": now - BACKDATE_SECONDS, "exp": now + LIFETIME_SECONDS, "iss": app });
     format!("{}.{}", encode(json!({ "alg": "RS256", "typ": "JWT" })), encode(claims))
 }
 
 #[must_use]
-pub fn signed(unsigned: &str, signature: &[u8]) -> String {
+pub fn assemble_jwt(unsigned: &str, signature: &[u8]) -> String {
     format!("{unsigned}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
@@ -44,7 +44,7 @@ pub struct Installation {
 
 /// Asks for the [`Installation`] in a repository.
 #[must_use]
-pub fn installation(api_url: &str, repository: &str, jwt: &str) -> Request {
+pub fn installation_request(api_url: &str, repository: &str, jwt: &str) -> Request {
     request(
         "GET",
         format!("{}/repos/{}/installation", api_url.trim_end_matches('/'), encode_path(repository)),
@@ -57,7 +57,7 @@ impl Installation {
     /// Asks for a token for one repository. GitHub refuses permissions that the owner has not granted, so the token gets
     /// as much of `wanted` as possible. The answer is a [`Token`].
     #[must_use]
-    pub fn token(&self, api_url: &str, repository: &str, wanted: &Permissions, jwt: &str) -> Request {
+    pub fn token_request(&self, api_url: &str, repository: &str, wanted: &Permissions, jwt: &str) -> Request {
         let name = repository.rsplit('/').next().unwrap_or(repository);
         // Every token can read this, and a request without permissions would mean all of them.
         let mut permissions = Permissions::from([("metadata".to_owned(), "read".to_owned())]);
@@ -83,7 +83,7 @@ pub struct Token {
 
 /// Revokes a token.
 #[must_use]
-pub fn revocation(api_url: &str, token: &str) -> Request {
+pub fn revocation_request(api_url: &str, token: &str) -> Request {
     request("DELETE", format!("{}/installation/token", api_url.trim_end_matches('/')), token, "")
 }
 
@@ -108,7 +108,7 @@ mod tests {
         let installation: Installation = serde_json::from_str(granted).expect("an installation");
         let wanted = [("contents", "read"), ("issues", "write"), ("pull-requests", "write")];
         let wanted = wanted.map(|(name, level)| (name.to_owned(), level.to_owned())).into();
-        let request = installation.token("https://api.github.com/", "o/r", &wanted, "jwt");
+        let request = installation.token_request("https://api.github.com/", "o/r", &wanted, "jwt");
         assert_eq!(request.url, "https://api.github.com/app/installations/7/access_tokens");
         let body: serde_json::Value = serde_json::from_str(&request.body).expect("JSON");
         let permissions = json!({ "contents": "read", "issues": "read", "metadata": "read" });
@@ -117,9 +117,9 @@ mod tests {
 
     #[test]
     fn web_token_names_the_app_and_is_valid_for_minutes() {
-        let text = unsigned("Iv1.abc", 1000);
+        let text = jwt_signing_input("Iv1.abc", 1000);
         let claims = URL_SAFE_NO_PAD.decode(text.split_once('.').expect("two parts").1).expect("base64");
         assert_eq!(String::from_utf8_lossy(&claims), r#"{"exp":1300,"iat":940,"iss":"Iv1.abc"}"#);
-        assert_eq!(signed("a.b", &[255, 254]), "a.b.__4");
+        assert_eq!(assemble_jwt("a.b", &[255, 254]), "a.b.__4");
     }
 }

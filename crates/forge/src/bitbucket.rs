@@ -21,7 +21,7 @@ use crate::event::{Action, Commit, Event, Person, PullRequest, RefKind, Reposito
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs;
 use crate::status::{self, Request, State, Status};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 /// The JSON paths of ids in the payload.
 pub(crate) const IDS: IdPointers = IdPointers {
@@ -166,7 +166,7 @@ impl From<CloudRepository> for Repository {
     }
 }
 
-pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, WebhookError> {
     let body: Body = json::read(json)?;
     let sender = Person::from(body.actor.or_empty());
     let parsed = match event {
@@ -189,8 +189,8 @@ fn parse_review_or_comment(
     event: &str,
     comment: &CloudComment,
     author: &Person,
-    request: impl FnOnce() -> Result<ParsedEvent, Rejected>,
-) -> Result<ParsedEvent, Rejected> {
+    request: impl FnOnce() -> Result<ParsedEvent, WebhookError>,
+) -> Result<ParsedEvent, WebhookError> {
     let commented = |action: &str, parsed: ParsedEvent| {
         let page = comment.links.0.as_ref().and_then(|links| links.html.0.as_ref());
         let body = comment.content.0.as_ref().map_or("", |content| &*content.raw);
@@ -212,7 +212,7 @@ fn parse_review_or_comment(
     })
 }
 
-fn parse_ref_change(change: Change) -> Result<ParsedEvent, Rejected> {
+fn parse_ref_change(change: Change) -> Result<ParsedEvent, WebhookError> {
     let zero = "0".repeat(40);
     let (was_there, is_there) = (change.old.0.is_some(), change.new.0.is_some());
     let (old, new) = (change.old.or_empty(), change.new.or_empty());
@@ -246,7 +246,7 @@ fn parse_pull_request(
     event: &str,
     request: Object<CloudPullRequest>,
     action: Action,
-) -> Result<ParsedEvent, Rejected> {
+) -> Result<ParsedEvent, WebhookError> {
     let Some(pr) = request.0 else { return Ok(no_pull_request(event)) };
     let Some(number) = pr.id.0 else { return Ok(no_pull_request(event)) };
     let (head, base) = (parse_side(pr.source.or_empty())?, parse_side(pr.destination.or_empty())?);
@@ -268,7 +268,7 @@ fn parse_pull_request(
     }))))
 }
 
-fn parse_side(side: CloudSide) -> Result<Side, Rejected> {
+fn parse_side(side: CloudSide) -> Result<Side, WebhookError> {
     let branch = side.branch.or_empty().name;
     refs::check_branch_name(&branch)?;
     Ok(Side {

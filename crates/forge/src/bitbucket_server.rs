@@ -19,7 +19,7 @@ use crate::event::{Action, Commit, Event, Person, PullRequest, Repository, Side,
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs::{self, CommitId};
 use crate::status::{self, Request, RequestError, State, Status};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 /// The JSON paths of ids in the payload.
 pub(crate) const IDS: IdPointers = IdPointers {
@@ -168,7 +168,7 @@ impl From<ServerRepository> for Repository {
     }
 }
 
-pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, WebhookError> {
     let body: Body = json::read(json)?;
     let before = CommitId::parse(&body.previous_from_hash).or_empty();
     let sender = Person::from(body.actor.or_empty());
@@ -227,7 +227,7 @@ fn into_repository(repository: Object<ServerRepository>) -> Repository {
     repository.0.map(Repository::from).unwrap_or_default()
 }
 
-fn parse_ref_change(change: &Change, head: &ToCommit) -> Result<ParsedEvent, Rejected> {
+fn parse_ref_change(change: &Change, head: &ToCommit) -> Result<ParsedEvent, WebhookError> {
     Ok(refs::parse_ref_update(&change.ref_id, &change.from_hash, &change.to_hash)?.map_or_else(
         |other| other,
         |mut push| {
@@ -248,7 +248,7 @@ fn parse_pull_request(
     request: Object<ServerPullRequest>,
     action: Action,
     before: String,
-) -> Result<(ParsedEvent, TargetRepository), Rejected> {
+) -> Result<(ParsedEvent, TargetRepository), WebhookError> {
     let Some(pr) = request.0 else { return Ok((no_pull_request(event), None)) };
     let Some(number) = pr.id.0 else { return Ok((no_pull_request(event), None)) };
     let (from, to) = (pr.from_ref.or_empty(), pr.to_ref.or_empty());
@@ -272,7 +272,7 @@ fn parse_pull_request(
     Ok((parsed, to.repository.0))
 }
 
-fn parse_side(side: &ServerRef) -> Result<Side, Rejected> {
+fn parse_side(side: &ServerRef) -> Result<Side, WebhookError> {
     let branch = side.id.strip_prefix("refs/heads/").unwrap_or(&side.id);
     refs::check_branch_name(branch)?;
     Ok(Side {

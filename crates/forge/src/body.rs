@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::error::malformed;
 use crate::event::{Person, Repository};
 use crate::json::{List, Object};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 /// The parsed body of a webhook.
 pub(crate) struct ParsedBody {
@@ -16,7 +16,7 @@ pub(crate) struct ParsedBody {
 }
 
 /// Returns the JSON of a body. GitHub, Gitea, Forgejo and Gogs can be configured to send it form-encoded.
-pub(crate) fn extract_json<'a>(content_type: &str, body: &'a [u8]) -> Result<Cow<'a, [u8]>, Rejected> {
+pub(crate) fn extract_json<'a>(content_type: &str, body: &'a [u8]) -> Result<Cow<'a, [u8]>, WebhookError> {
     const FORM: &str = "application/x-www-form-urlencoded";
     if !content_type.get(..FORM.len()).is_some_and(|kind| kind.eq_ignore_ascii_case(FORM)) {
         return Ok(Cow::Borrowed(body));
@@ -45,8 +45,8 @@ pub(crate) fn no_pull_request(event: &str) -> ParsedEvent {
 /// only one, the webhook is rejected.
 pub(crate) fn parse_each_ref<T: Default>(
     refs: List<Object<T>>,
-    read: impl Fn(T) -> Result<ParsedEvent, Rejected>,
-) -> Result<Vec<ParsedEvent>, Rejected> {
+    read: impl Fn(T) -> Result<ParsedEvent, WebhookError>,
+) -> Result<Vec<ParsedEvent>, WebhookError> {
     let mut all: Vec<_> = refs.items.into_iter().map(|one| read(one.or_empty())).collect();
     if all.len() == 1 {
         return all.remove(0).map(|parsed| vec![parsed]);

@@ -6,7 +6,7 @@ use domain::EventKind;
 use sha2::{Digest, Sha256};
 
 use crate::{
-    Activity, BuildTarget, Commit, Event, ParsedEvent, PullRequest, Push, Received, RefChange, full_payload,
+    Activity, BuildTarget, Commit, Event, ParsedEvent, PullRequest, Push, RefChange, Webhook, full_payload,
     payload,
 };
 
@@ -58,14 +58,14 @@ impl Deliveries {
     }
 }
 
-impl Received {
+impl Webhook {
     /// Converts the webhook to deliveries. The same webhook always gives the same keys and digests. So when
     /// the forge repeats a webhook that failed half-way, the deliveries that were accepted are not accepted
     /// twice.
     pub fn deliveries(&self) -> Deliveries {
         let (mut all, mut implied, mut no_runs) = (Vec::new(), Vec::new(), Vec::new());
         let mut bytes = 0;
-        for (index, what) in self.what.iter().enumerate() {
+        for (index, what) in self.events.iter().enumerate() {
             if bytes > MAX_TOTAL_PAYLOAD_BYTES {
                 let limit = MAX_TOTAL_PAYLOAD_BYTES >> 20;
                 no_runs.push(format!(
@@ -81,15 +81,15 @@ impl Received {
                 Err(reason) => no_runs.push(reason),
             }
             // Implied events are numbered after all others.
-            let event = self.implied(what);
-            implied.extend(event.map(|event| self.delivery(self.what.len() + index, what, event)));
+            let event = self.implied_event(what);
+            implied.extend(event.map(|event| self.delivery(self.events.len() + index, what, event)));
         }
         Deliveries { all, implied, no_runs }
     }
 
     fn delivery(&self, number: usize, what: &ParsedEvent, event: domain::Event) -> Delivery {
         // Omit the body if the webhook contains several events, because it describes all of them.
-        let whole: Arc<[u8]> = match self.what.len() {
+        let whole: Arc<[u8]> = match self.events.len() {
             1 => full_payload::build_compressed(self.forge, &self.json, &event.payload).into(),
             _ => Arc::default(),
         };
@@ -134,7 +134,7 @@ impl Received {
         }
     }
 
-    fn implied(&self, what: &ParsedEvent) -> Option<domain::Event> {
+    fn implied_event(&self, what: &ParsedEvent) -> Option<domain::Event> {
         // Forges that call a push `push` also send `create` and `delete`.
         let is_alone = self.event_name != "push";
         match what {
@@ -155,10 +155,10 @@ impl Received {
             git_ref: push.git_ref.clone(),
             commit: push.commit.clone(),
             before: push.before.clone(),
-            sender: self.sender.shown().to_owned(),
+            sender: self.sender.login_or_name().to_owned(),
             title: push.head.as_ref().map(Commit::title).unwrap_or_default(),
             payload: payload::push(self, push),
-            ..domain::Event::of(EventKind::Push)
+            ..domain::Event::new(EventKind::Push)
         }
     }
 
@@ -172,12 +172,12 @@ impl Received {
             git_ref,
             commit: request.head.commit.clone(),
             before: request.before.clone(),
-            sender: self.sender.shown().to_owned(),
+            sender: self.sender.login_or_name().to_owned(),
             title: request.title.clone(),
             payload: payload::pull_request(self, request),
             from_fork: request.from_fork,
             base_ref: format!("refs/heads/{}", request.base.branch),
-            ..domain::Event::of(EventKind::PullRequest)
+            ..domain::Event::new(EventKind::PullRequest)
         }
     }
 
@@ -185,28 +185,28 @@ impl Received {
     /// default branch, and `from_fork` is false, because the commits are the repository's own.
     fn pull_request_target(&self, request: &PullRequest) -> domain::Event {
         domain::Event {
-            sender: self.sender.shown().to_owned(),
+            sender: self.sender.login_or_name().to_owned(),
             title: request.title.clone(),
             payload: payload::pull_request(self, request),
             base_ref: format!("refs/heads/{}", request.base.branch),
-            ..domain::Event::of(EventKind::PullRequestTarget)
+            ..domain::Event::new(EventKind::PullRequestTarget)
         }
     }
 
     fn activity(&self, activity: &Activity) -> domain::Event {
         let event = match &activity.target {
-            BuildTarget::DefaultBranch => domain::Event::of(activity.kind),
+            BuildTarget::DefaultBranch => domain::Event::new(activity.kind),
             BuildTarget::Ref { git_ref, commit } => domain::Event {
                 git_ref: git_ref.clone(),
                 commit: commit.clone(),
-                ..domain::Event::of(activity.kind)
+                ..domain::Event::new(activity.kind)
             },
             BuildTarget::PullRequest(request) => {
                 domain::Event { kind: activity.kind, ..self.pull_request(request) }
             }
         };
         domain::Event {
-            sender: self.sender.shown().to_owned(),
+            sender: self.sender.login_or_name().to_owned(),
             title: activity.title.clone(),
             payload: payload::activity(self, activity),
             ..event

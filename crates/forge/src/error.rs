@@ -2,7 +2,7 @@
 
 /// Why a webhook was rejected. Nothing in it was used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Rejected {
+pub enum WebhookError {
     /// No header that identifies a forge.
     #[error(
         "no webhook headers: expected X-Forgejo-Event, X-Gitea-Event, X-Gogs-Event, X-GitHub-Event, X-Gitlab-Event, \
@@ -19,7 +19,7 @@ pub enum Rejected {
     },
 }
 
-pub(crate) fn malformed(why: impl ToString) -> Rejected {
+pub(crate) fn malformed(why: impl ToString) -> WebhookError {
     // The parser quotes names and values, however long they are.
-    Rejected::Malformed { why: why.to_string().chars().take(1000).collect() }
+    WebhookError::Malformed { why: why.to_string().chars().take(1000).collect() }
 }

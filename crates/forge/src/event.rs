@@ -66,7 +66,7 @@ pub struct ChangedPaths {
     pub paths: Vec<String>,
     /// Whether `paths` is complete: the forge listed every new commit with its paths. If not, only git has
     /// the full list. (Commits that a forced push removed are never listed.)
-    pub whole: bool,
+    pub is_complete: bool,
 }
 
 /// A branch or tag that was created or deleted.
@@ -206,7 +206,7 @@ pub struct Person {
 impl Person {
     /// The login, or the display name if there is no login.
     #[must_use]
-    pub fn shown(&self) -> &str {
+    pub fn login_or_name(&self) -> &str {
         if self.login.is_empty() { &self.name } else { &self.login }
     }
 
@@ -269,7 +269,7 @@ impl ChangedPaths {
                 }
             }
         }
-        Self { paths: paths.into_iter().map(str::to_owned).collect(), whole }
+        Self { paths: paths.into_iter().map(str::to_owned).collect(), is_complete: whole }
     }
 }
 

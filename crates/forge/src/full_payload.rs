@@ -6,7 +6,7 @@
 
 use std::io::Write as _;
 
-use domain::limits::MAX_WHOLE_BYTES;
+use domain::limits::MAX_COMPRESSED_PAYLOAD_BYTES;
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
 use serde_json::{Map, Value, json};
@@ -40,7 +40,7 @@ pub(crate) fn build_compressed(forge: Forge, original: &[u8], normalized: &str) 
         }
         let text = Value::Object(payload).to_string();
         let packed = (text.len() <= MAX_BYTES).then(|| compress(text.as_bytes()));
-        if let Some(packed) = packed.filter(|packed| packed.len() <= MAX_WHOLE_BYTES) {
+        if let Some(packed) = packed.filter(|packed| packed.len() <= MAX_COMPRESSED_PAYLOAD_BYTES) {
             return packed;
         }
     }

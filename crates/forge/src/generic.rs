@@ -10,7 +10,7 @@ use crate::error::malformed;
 use crate::event::{Commit, Event, Person, Repository};
 use crate::json::Text;
 use crate::refs::{self, CommitId};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -28,7 +28,7 @@ struct Body {
     repository: String,
 }
 
-pub(crate) fn parse_webhook(json: &[u8]) -> Result<ParsedBody, Rejected> {
+pub(crate) fn parse_webhook(json: &[u8]) -> Result<ParsedBody, WebhookError> {
     let body: Body = serde_json::from_slice(json).map_err(malformed)?;
     if !body.before.is_empty() && CommitId::parse(&body.before) == CommitId::Unknown {
         let found = excerpt(&body.before);

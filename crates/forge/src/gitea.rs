@@ -20,7 +20,7 @@ use crate::github::{Body, parse_pull_request, status_body};
 use crate::github_format::{self, User};
 use crate::json::{self, Object, Text};
 use crate::status::{self, Request, Status};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 /// The fields that GitHub does not have.
 #[derive(Debug, Default, Deserialize)]
@@ -49,7 +49,7 @@ struct Package {
     kind: Text,
 }
 
-pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, WebhookError> {
     let parsed = match event {
         "push" => github_format::parse_push(json, |push| {
             push.total_commits.0 == Some(push.commits.items.len() as u64)
@@ -69,7 +69,7 @@ pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Reje
     github_format::parse_envelope(json, vec![parsed])
 }
 
-fn parse_other_event(event: &str, json: &[u8]) -> Result<ParsedEvent, Rejected> {
+fn parse_other_event(event: &str, json: &[u8]) -> Result<ParsedEvent, WebhookError> {
     let own: GiteaFields = json::read(json)?;
     let request = || {
         let body: Body = json::read(json)?;

@@ -18,7 +18,7 @@ use crate::github_format::{self, GitHubRepository, Label, User};
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs::{self, CommitId};
 use crate::status::{self, Request, State, Status};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 /// The largest number of commits that a push lists.
 const MAX_LISTED_COMMITS: usize = 2048;
@@ -57,7 +57,7 @@ struct GitHubSide {
     repo: Object<GitHubRepository>,
 }
 
-pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, WebhookError> {
     let parsed = match event {
         "push" => github_format::parse_push(json, |push| push.commits.items.len() < MAX_LISTED_COMMITS)?,
         "create" => github_format::parse_create(json)?,
@@ -83,7 +83,11 @@ pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Reje
 }
 
 /// Reads a pull request as GitHub, Gitea and Forgejo send it.
-pub(crate) fn parse_pull_request(event: &str, body: Body, action: Action) -> Result<ParsedEvent, Rejected> {
+pub(crate) fn parse_pull_request(
+    event: &str,
+    body: Body,
+    action: Action,
+) -> Result<ParsedEvent, WebhookError> {
     let Some(pr) = body.pull_request.0 else { return Ok(no_pull_request(event)) };
     let Some(number) = pr.number.0.or(body.number.0) else { return Ok(no_pull_request(event)) };
     let head = pr.head.or_empty();
@@ -109,7 +113,7 @@ pub(crate) fn parse_pull_request(event: &str, body: Body, action: Action) -> Res
     }))))
 }
 
-fn parse_side(side: GitHubSide) -> Result<Side, Rejected> {
+fn parse_side(side: GitHubSide) -> Result<Side, WebhookError> {
     refs::check_branch_name(&side.branch)?;
     Ok(Side {
         branch: side.branch.into_string(),

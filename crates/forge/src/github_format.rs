@@ -12,7 +12,7 @@ use crate::error::malformed;
 use crate::event::{ChangedPaths, Commit, Event, Person, Push, Repository, limit_labels};
 use crate::json::{self, Flag, List, Number, Object, Paths, Text};
 use crate::refs::{self, CommitId};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 #[derive(Debug, Default, Clone, Deserialize)]
 #[serde(default)]
@@ -119,13 +119,13 @@ impl From<GitHubCommit> for Commit {
 }
 
 /// Adds the repository and the sender to the events of a payload.
-pub(crate) fn parse_envelope(json: &[u8], parsed: Vec<ParsedEvent>) -> Result<ParsedBody, Rejected> {
+pub(crate) fn parse_envelope(json: &[u8], parsed: Vec<ParsedEvent>) -> Result<ParsedBody, WebhookError> {
     let envelope: Envelope = json::read(json)?;
     let mut sender = Person::from(envelope.sender.or_empty());
-    if sender.shown().is_empty() {
+    if sender.login_or_name().is_empty() {
         // GitHub's pusher has only a name, which is the login.
         let pusher = Person::from(envelope.pusher.or_empty());
-        sender = Person { login: pusher.shown().to_owned(), name: pusher.name };
+        sender = Person { login: pusher.login_or_name().to_owned(), name: pusher.name };
     }
     Ok(ParsedBody { repository: envelope.repository.or_empty().into(), sender, events: parsed })
 }
@@ -134,7 +134,7 @@ pub(crate) fn parse_envelope(json: &[u8], parsed: Vec<ParsedEvent>) -> Result<Pa
 pub(crate) fn parse_push(
     json: &[u8],
     whole: impl FnOnce(&GitHubPush) -> bool,
-) -> Result<ParsedEvent, Rejected> {
+) -> Result<ParsedEvent, WebhookError> {
     let body: GitHubPush = json::read(json)?;
     if body.git_ref.is_empty() {
         return Err(malformed("ref is missing, expected refs/heads/... or refs/tags/..."));
@@ -175,19 +175,19 @@ fn changed_paths(commits: &[GitHubCommit], whole: bool) -> ChangedPaths {
     ChangedPaths::new(lists, whole && !commits.is_empty())
 }
 
-pub(crate) fn parse_create(json: &[u8]) -> Result<ParsedEvent, Rejected> {
+pub(crate) fn parse_create(json: &[u8]) -> Result<ParsedEvent, WebhookError> {
     Ok(parse_ref_change(json)?
         .map_or_else(|parsed| parsed, |change| ParsedEvent::Event(Event::Created(change))))
 }
 
-pub(crate) fn parse_delete(json: &[u8]) -> Result<ParsedEvent, Rejected> {
+pub(crate) fn parse_delete(json: &[u8]) -> Result<ParsedEvent, WebhookError> {
     Ok(parse_ref_change(json)?
         .map_or_else(|parsed| parsed, |change| ParsedEvent::Event(Event::Deleted(change))))
 }
 
 pub(crate) fn parse_ref_change(
     json: &[u8],
-) -> Result<Result<crate::event::RefChange, ParsedEvent>, Rejected> {
+) -> Result<Result<crate::event::RefChange, ParsedEvent>, WebhookError> {
     let body: GitHubRef = json::read(json)?;
     refs::parse_ref_change(&body.ref_type, &body.name, &body.sha)
 }

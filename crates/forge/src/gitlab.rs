@@ -31,7 +31,7 @@ use crate::event::{
 use crate::json::{self, Flag, List, Number, Object, Paths, Text};
 use crate::refs::{self, CommitId};
 use crate::status::{self, Request, State, Status};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 /// The JSON paths of ids in the payload.
 pub(crate) const IDS: IdPointers =
@@ -174,7 +174,7 @@ impl From<Project> for Repository {
     }
 }
 
-pub(crate) fn parse_webhook(json: &[u8]) -> Result<ParsedBody, Rejected> {
+pub(crate) fn parse_webhook(json: &[u8]) -> Result<ParsedBody, WebhookError> {
     let mut body: Body = json::read(json)?;
     let repository = body.project.0.take().unwrap_or_default().into();
     let user = body.user.0.clone().unwrap_or_default();
@@ -201,7 +201,7 @@ pub(crate) fn parse_webhook(json: &[u8]) -> Result<ParsedBody, Rejected> {
     Ok(ParsedBody { repository, sender, events: vec![parsed] })
 }
 
-fn parse_push(body: Body) -> Result<ParsedEvent, Rejected> {
+fn parse_push(body: Body) -> Result<ParsedEvent, WebhookError> {
     if body.git_ref.is_empty() {
         return Err(malformed("ref is missing, expected refs/heads/... or refs/tags/..."));
     }
@@ -228,7 +228,7 @@ fn add_commits(mut push: Push, commits: List<Object<ListedCommit>>, total: Numbe
     push
 }
 
-fn parse_merge_request(body: Body, sender: &Person) -> Result<ParsedEvent, Rejected> {
+fn parse_merge_request(body: Body, sender: &Person) -> Result<ParsedEvent, WebhookError> {
     let user = body.user.or_empty();
     let Some(attributes) = body.object_attributes.0 else { return Ok(no_pull_request("merge_request")) };
     let Some(number) = attributes.iid.0 else { return Ok(no_pull_request("merge_request")) };
@@ -266,7 +266,7 @@ fn parse_merge_request(body: Body, sender: &Person) -> Result<ParsedEvent, Rejec
     }))))
 }
 
-fn parse_side(branch: Text, project: Object<Project>, commit: &str) -> Result<Side, Rejected> {
+fn parse_side(branch: Text, project: Object<Project>, commit: &str) -> Result<Side, WebhookError> {
     refs::check_branch_name(&branch)?;
     Ok(Side {
         branch: branch.into_string(),

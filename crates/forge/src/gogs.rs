@@ -14,7 +14,7 @@ use crate::event::{Event, PullRequest, Push, Side, title_line};
 use crate::github_format::{self, GitHubRepository, Label, User};
 use crate::json::{self, Flag, List, Number, Object, Text};
 use crate::refs::{self, CommitId};
-use crate::{ParsedEvent, Rejected, gitea};
+use crate::{ParsedEvent, WebhookError, gitea};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -39,7 +39,7 @@ struct GogsPullRequest {
     merged: Flag,
 }
 
-pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Rejected> {
+pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, WebhookError> {
     let parsed = match event {
         "push" => github_format::parse_push(json, |_| false)?,
         "create" => parse_create(json)?,
@@ -51,7 +51,7 @@ pub(crate) fn parse_webhook(event: &str, json: &[u8]) -> Result<ParsedBody, Reje
 }
 
 /// Treats the creation of a tag as a push, because Gogs sends no other event for it.
-fn parse_create(json: &[u8]) -> Result<ParsedEvent, Rejected> {
+fn parse_create(json: &[u8]) -> Result<ParsedEvent, WebhookError> {
     let change = match github_format::parse_ref_change(json)? {
         Ok(change) => change,
         Err(other) => return Ok(other),
@@ -63,7 +63,7 @@ fn parse_create(json: &[u8]) -> Result<ParsedEvent, Rejected> {
     Ok(ParsedEvent::Event(Event::Push(Push::new(change.git_ref, &CommitId::Zero, &after))))
 }
 
-fn parse_pull_request(event: &str, json: &[u8]) -> Result<ParsedEvent, Rejected> {
+fn parse_pull_request(event: &str, json: &[u8]) -> Result<ParsedEvent, WebhookError> {
     let body: Body = json::read(json)?;
     let Some(pr) = body.pull_request.0 else { return Ok(no_pull_request(event)) };
     let Some(number) = pr.number.0.or(body.number.0) else { return Ok(no_pull_request(event)) };
@@ -87,7 +87,7 @@ fn parse_pull_request(event: &str, json: &[u8]) -> Result<ParsedEvent, Rejected>
     }))))
 }
 
-fn parse_side(branch: Text, repository: Object<GitHubRepository>) -> Result<Side, Rejected> {
+fn parse_side(branch: Text, repository: Object<GitHubRepository>) -> Result<Side, WebhookError> {
     refs::check_branch_name(&branch)?;
     let repository = repository.or_empty().full_name.into_string();
     Ok(Side { branch: branch.into_string(), commit: String::new(), repository })

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use crate::Rejected;
+use crate::WebhookError;
 use crate::error::malformed;
 
 /// Limits a text, in bytes. This is the longest path on Linux, and longer than any ref.
@@ -19,7 +19,7 @@ const MAX_TEXT_BYTES: usize = 4096;
 const MAX_LIST_ITEMS: usize = 4096;
 
 /// Reads a body. It must be a JSON object.
-pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejected> {
+pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, WebhookError> {
     let object: Object<T> = serde_json::from_slice(body).map_err(malformed)?;
     object.0.ok_or_else(|| malformed("expected a JSON object"))
 }

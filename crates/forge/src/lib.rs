@@ -33,11 +33,11 @@ mod webhook;
 pub use activity::{Activity, BuildTarget};
 pub use deliveries::{Deliveries, Delivery};
 pub use detect::Forge;
-pub use error::Rejected;
+pub use error::WebhookError;
 pub use event::{
     Action, ChangedPaths, Commit, Event, ParsedEvent, Person, PullRequest, Push, RefChange, RefKind,
     Repository, Side,
 };
 pub use headers::Headers;
 pub use signature::check_secret;
-pub use webhook::{Received, receive};
+pub use webhook::{Webhook, receive};

@@ -98,7 +98,7 @@ struct HookConfig {
 /// Finds the webhook that points to this repository on this cluster. If several match, the one whose URL
 /// begins with `public` is used.
 #[must_use]
-pub fn own_hook(list: &[u8], name: &str, public: &str) -> Option<u64> {
+pub fn find_own_hook(list: &[u8], name: &str, public: &str) -> Option<u64> {
     let hooks: Vec<Hook> = parse_object_list(list);
     let path = format!("/v1/hooks/{name}");
     // GitHub has the URL below `config`.
@@ -139,9 +139,9 @@ pub struct MissedEvent {
 /// The delivery attempts that a forge lists. For each event, the ids and status codes of its attempts, newest
 /// first.
 #[derive(Debug, Default)]
-pub struct Attempts(BTreeMap<String, Vec<(u64, u16)>>);
+pub struct DeliveryHistory(BTreeMap<String, Vec<(u64, u16)>>);
 
-impl Attempts {
+impl DeliveryHistory {
     /// Reads a page of attempts.
     pub fn read(&mut self, page: &[u8]) {
         for attempt in parse_object_list::<DeliveryAttempt>(page) {
@@ -219,7 +219,7 @@ mod tests {
             {"id": 5, "guid": "b", "status_code": 502}, {"id": 4, "guid": "a", "status_code": 0}, {"id": 3, "guid": "a", "status_code": 504}
         ]"#;
         let found = |pages: &[&[u8]]| {
-            let mut attempts = Attempts::default();
+            let mut attempts = DeliveryHistory::default();
             pages.iter().for_each(|page| attempts.read(page));
             let range = attempts.range();
             let missed = attempts.missed().into_iter().map(|one| (one.attempt, one.tries));
@@ -256,11 +256,14 @@ mod tests {
             {"id": 1, "config": {"url": "https://ci.example/v1/hooks/team/app2"}},
             {"id": 2, "config": {"url": "https://ci.example/v1/hooks/team%2Fapp/"}}
         ]"#;
-        assert_eq!(own_hook(list, "team/app", ""), Some(2));
-        assert_eq!(own_hook(br#"[{"id": 3, "url": "http://h:7070/v1/hooks/app"}]"#, "app", ""), Some(3));
-        assert_eq!(own_hook(list, "app", ""), None);
+        assert_eq!(find_own_hook(list, "team/app", ""), Some(2));
+        assert_eq!(find_own_hook(br#"[{"id": 3, "url": "http://h:7070/v1/hooks/app"}]"#, "app", ""), Some(3));
+        assert_eq!(find_own_hook(list, "app", ""), None);
         // Another cluster has a webhook for this repository, too.
         let two = br#"[{"id": 4, "url": "https://staging/v1/hooks/app"}, {"id": 5, "url": "https://ci/v1/hooks/app"}]"#;
-        assert_eq!((own_hook(two, "app", "https://ci"), own_hook(two, "app", "http://n1")), (Some(5), None));
+        assert_eq!(
+            (find_own_hook(two, "app", "https://ci"), find_own_hook(two, "app", "http://n1")),
+            (Some(5), None)
+        );
     }
 }

@@ -9,11 +9,11 @@ use domain::limits::MAX_PAYLOAD_BYTES;
 use serde_json::{Value, json};
 
 use crate::event::{Person, PullRequest, Push, Repository, Side};
-use crate::{Action, Activity, BuildTarget, Received};
+use crate::{Action, Activity, BuildTarget, Webhook};
 
 const ZERO_COMMIT: &str = "0000000000000000000000000000000000000000";
 
-pub(crate) fn push(received: &Received, push: &Push) -> String {
+pub(crate) fn push(received: &Webhook, push: &Push) -> String {
     let head = push.head.as_ref().map(|head| {
         json!({ "id": push.commit, "message": head.message, "author": {
             "name": head.author.name, "username": head.author.login } })
@@ -27,22 +27,22 @@ pub(crate) fn push(received: &Received, push: &Push) -> String {
         "deleted": false,
         "forced": push.forced,
         "head_commit": head,
-        "pusher": { "name": received.sender.shown() },
+        "pusher": { "name": received.sender.login_or_name() },
         "sender": person_json(&received.sender),
         "repository": repository_json(&received.repository),
     });
-    if push.changed.whole {
+    if push.changed.is_complete {
         payload["changed_paths"] = json!(push.changed.paths);
     }
     serialize_within_limit(payload)
 }
 
-pub(crate) fn pull_request(received: &Received, request: &PullRequest) -> String {
+pub(crate) fn pull_request(received: &Webhook, request: &PullRequest) -> String {
     serialize_within_limit(pull_request_payload(received, request))
 }
 
 /// The payload of an event that is neither a push nor a pull request.
-pub(crate) fn activity(received: &Received, activity: &Activity) -> String {
+pub(crate) fn activity(received: &Webhook, activity: &Activity) -> String {
     let mut payload = match &activity.target {
         BuildTarget::PullRequest(request) => pull_request_payload(received, request),
         BuildTarget::DefaultBranch | BuildTarget::Ref { .. } => json!({
@@ -60,7 +60,7 @@ pub(crate) fn activity(received: &Received, activity: &Activity) -> String {
     serialize_within_limit(payload)
 }
 
-fn pull_request_payload(received: &Received, request: &PullRequest) -> Value {
+fn pull_request_payload(received: &Webhook, request: &PullRequest) -> Value {
     let closed = request.merged || request.action == Action::Closed;
     let mut payload = json!({
         "action": request.action.as_str(),
@@ -91,7 +91,7 @@ fn pull_request_payload(received: &Received, request: &PullRequest) -> Value {
 }
 
 fn person_json(person: &Person) -> Value {
-    json!({ "login": person.shown(), "name": person.name })
+    json!({ "login": person.login_or_name(), "name": person.name })
 }
 
 /// A deleted repository is null, as on GitHub.
@@ -137,8 +137,8 @@ mod tests {
     use crate::Forge;
     use crate::event::ChangedPaths;
 
-    fn received(web_url: &str) -> Received {
-        Received {
+    fn received(web_url: &str) -> Webhook {
+        Webhook {
             forge: Forge::GitLab,
             key: String::new(),
             event_name: String::new(),
@@ -149,7 +149,7 @@ mod tests {
             },
             sender: Person { login: "ann".to_owned(), name: "Ann $(id)".to_owned() },
             digest: [0; 32],
-            what: Vec::new(),
+            events: Vec::new(),
             json: Vec::new(),
         }
     }
@@ -163,7 +163,7 @@ mod tests {
             created: true,
             forced: None,
             head: None,
-            changed: ChangedPaths { paths, whole: true },
+            changed: ChangedPaths { paths, is_complete: true },
         }
     }
 

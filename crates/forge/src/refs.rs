@@ -4,7 +4,7 @@
 use crate::body::{excerpt, no_run};
 use crate::error::malformed;
 use crate::event::{Event, Push, RefChange, RefKind};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 /// A commit id from outside.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub(crate) fn parse_ref_update(
     git_ref: &str,
     before: &str,
     after: &str,
-) -> Result<Result<Push, ParsedEvent>, Rejected> {
+) -> Result<Result<Push, ParsedEvent>, WebhookError> {
     if let Some(elsewhere) = check_ref(git_ref)? {
         return Ok(Err(elsewhere));
     }
@@ -61,7 +61,7 @@ pub(crate) fn parse_ref_change(
     kind: &str,
     name: &str,
     commit: &str,
-) -> Result<Result<RefChange, ParsedEvent>, Rejected> {
+) -> Result<Result<RefChange, ParsedEvent>, WebhookError> {
     let kind = match kind {
         "branch" => RefKind::Branch,
         "tag" => RefKind::Tag,
@@ -73,7 +73,7 @@ pub(crate) fn parse_ref_change(
 }
 
 /// The full name of a branch or tag.
-pub(crate) fn full_ref(kind: RefKind, name: &str) -> Result<String, Rejected> {
+pub(crate) fn full_ref(kind: RefKind, name: &str) -> Result<String, WebhookError> {
     let prefix = match kind {
         RefKind::Branch => "refs/heads/",
         RefKind::Tag => "refs/tags/",
@@ -85,7 +85,7 @@ pub(crate) fn full_ref(kind: RefKind, name: &str) -> Result<String, Rejected> {
 
 /// Refuses a branch name that git could mistake for anything else. An empty name is allowed, because a fork
 /// and its branch may be deleted.
-pub(crate) fn check_branch_name(name: &str) -> Result<(), Rejected> {
+pub(crate) fn check_branch_name(name: &str) -> Result<(), WebhookError> {
     if name.is_empty() { Ok(()) } else { full_ref(RefKind::Branch, name).map(drop) }
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn parse_short_commit(commit: &str) -> String {
 
 /// Refuses a name that git could mistake for anything but a ref. Returns a result for a valid ref that is
 /// neither a branch nor a tag.
-fn check_ref(git_ref: &str) -> Result<Option<ParsedEvent>, Rejected> {
+fn check_ref(git_ref: &str) -> Result<Option<ParsedEvent>, WebhookError> {
     let bad = |why: &str| Err(malformed(format!("ref is {:?}, {why}", excerpt(git_ref))));
     if git_ref.len() > 255 {
         return bad("expected at most 255 bytes");

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-use crate::{Forge, Headers, Rejected};
+use crate::{Forge, Headers, WebhookError};
 
 /// The largest accepted difference between a signed time and this node's time, in seconds. Standard Webhooks
 /// recommends this value.
@@ -19,7 +19,7 @@ pub(crate) fn check(
     body: &[u8],
     secret: &str,
     now: u64,
-) -> Result<(), Rejected> {
+) -> Result<(), WebhookError> {
     if secret.is_empty() {
         return Err(unauthorized("the repository has no secret to check it with"));
     }
@@ -67,11 +67,11 @@ pub(crate) fn check(
     }
 }
 
-fn unauthorized(why: &'static str) -> Rejected {
-    Rejected::Unauthorized { why }
+fn unauthorized(why: &'static str) -> WebhookError {
+    WebhookError::Unauthorized { why }
 }
 
-fn mac(key: &[u8], parts: &[&[u8]]) -> Result<Hmac<Sha256>, Rejected> {
+fn mac(key: &[u8], parts: &[&[u8]]) -> Result<Hmac<Sha256>, WebhookError> {
     let mut mac = Hmac::<Sha256>::new_from_slice(key)
         .map_err(|_| unauthorized("the secret cannot be used as a key"))?;
     for part in parts {
@@ -80,7 +80,7 @@ fn mac(key: &[u8], parts: &[&[u8]]) -> Result<Hmac<Sha256>, Rejected> {
     Ok(mac)
 }
 
-fn check_hex(provided: &str, body: &[u8], secret: &str) -> Result<(), Rejected> {
+fn check_hex(provided: &str, body: &[u8], secret: &str) -> Result<(), WebhookError> {
     let provided = hex::decode(provided.trim()).map_err(|_| unauthorized("it is not hexadecimal"))?;
     mac(secret.as_bytes(), &[body])?
         .verify_slice(&provided)
@@ -89,7 +89,7 @@ fn check_hex(provided: &str, body: &[u8], secret: &str) -> Result<(), Rejected> 
 
 /// Compares a secret that is sent as plain text. Compares digests, so that the time reveals neither the
 /// length nor the beginning of the secret.
-fn check_token(provided: &str, secret: &str) -> Result<(), Rejected> {
+fn check_token(provided: &str, secret: &str) -> Result<(), WebhookError> {
     let provided = mac(secret.as_bytes(), &[provided.as_bytes()])?.finalize().into_bytes();
     mac(secret.as_bytes(), &[secret.as_bytes()])?
         .verify_slice(&provided)
@@ -119,7 +119,7 @@ pub(crate) fn signed_id(forge: Forge, headers: &dyn Headers, secret: &str) -> Op
 }
 
 /// Standard Webhooks: one or more signatures `v1,<base64>` over `id.timestamp.body`, separated by spaces.
-fn check_standard(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Result<(), Rejected> {
+fn check_standard(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Result<(), WebhookError> {
     let id = headers.get("webhook-id").ok_or(unauthorized("webhook-id is missing"))?;
     let timestamp = headers.get("webhook-timestamp").ok_or(unauthorized("webhook-timestamp is missing"))?;
     let provided = headers.get("webhook-signature").ok_or(unauthorized("webhook-signature is missing"))?;

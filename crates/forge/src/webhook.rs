@@ -3,13 +3,13 @@
 use sha2::{Digest, Sha256};
 
 use crate::{
-    Forge, Headers, ParsedEvent, Person, Rejected, Repository, bitbucket, bitbucket_server, body, detect,
+    Forge, Headers, ParsedEvent, Person, Repository, WebhookError, bitbucket, bitbucket_server, body, detect,
     generic, gitea, github, gitlab, gogs, json, signature,
 };
 
 /// A webhook with a valid signature.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Received {
+pub struct Webhook {
     pub forge: Forge,
     /// The forge's id of the delivery with a prefix (`github:<id>`). Empty when the forge sent none.
     pub key: String,
@@ -25,7 +25,7 @@ pub struct Received {
     pub digest: [u8; 32],
     /// The events in the webhook, in the order of the body. Usually one; several if a push moved several
     /// refs. Never empty.
-    pub what: Vec<ParsedEvent>,
+    pub events: Vec<ParsedEvent>,
     /// The body as JSON.
     pub json: Vec<u8>,
 }
@@ -34,8 +34,8 @@ pub struct Received {
 ///
 /// The signature is checked over the raw bytes, in constant time, before anything is parsed. `now` is in
 /// seconds since 1970 and is used for signatures that carry a time.
-pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Result<Received, Rejected> {
-    let (forge, event_name) = detect::detect(headers).ok_or(Rejected::UnknownForge)?;
+pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Result<Webhook, WebhookError> {
+    let (forge, event_name) = detect::detect(headers).ok_or(WebhookError::UnknownForge)?;
     signature::check(forge, headers, body, secret, now)?;
     let signed_id = signature::signed_id(forge, headers, secret);
     let digest = match &signed_id {
@@ -57,14 +57,14 @@ pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Re
         Forge::BitbucketDataCenter => bitbucket_server::parse_webhook(&event_name, &json),
         Forge::Generic => generic::parse_webhook(&json),
     }?;
-    Ok(Received {
+    Ok(Webhook {
         forge,
         key: id.map(|id| format!("{}:{id}", forge.as_str())).unwrap_or_default(),
         digest,
         event_name,
         repository: read.repository,
         sender: read.sender,
-        what: read.events,
+        events: read.events,
         json: json.into_owned(),
     })
 }

@@ -2,14 +2,14 @@
 //! ref and commit that GitHub documents for it.
 
 use domain::EventKind;
-use forge::{Deliveries, Forge, Rejected};
+use forge::{Deliveries, Forge, WebhookError};
 use serde_json::{Value, json};
 
 use crate::support::SHA;
 use crate::support::payloads::{OTHER, ZERO, hub, pull_request, push, sent};
 
 /// What becomes of a webhook: the kind, the action, the ref and the commit of its only event.
-fn told(forge: Forge, event: &str, body: &Value) -> Result<(String, String, String, String), Rejected> {
+fn told(forge: Forge, event: &str, body: &Value) -> Result<(String, String, String, String), WebhookError> {
     let told = sent(forge, event, body)?.deliveries();
     let [one] = &told.all[..] else { panic!("{forge:?} {event}: {told:?}") };
     let action = payload(&one.event)["action"].as_str().unwrap_or_default().to_owned();
@@ -22,7 +22,7 @@ fn payload(event: &domain::Event) -> Value {
 }
 
 #[test]
-fn events_of_github_name_what_their_runs_build() -> Result<(), Rejected> {
+fn events_of_github_name_what_their_runs_build() -> Result<(), WebhookError> {
     let group = json!({ "head_ref": "refs/heads/gh-readonly-queue/main/pr-1", "head_sha": SHA, "base_ref": "refs/heads/main" });
     let deployment = |git_ref: &str| json!({ "deployment": { "ref": git_ref, "sha": SHA }, "deployment_status": { "state": "success" } });
     for (event, body, action, git_ref, commit) in [
@@ -59,7 +59,7 @@ fn events_of_github_name_what_their_runs_build() -> Result<(), Rejected> {
 }
 
 #[test]
-fn events_that_github_does_not_run_workflows_for_are_answered_with_the_reason() -> Result<(), Rejected> {
+fn events_that_github_does_not_run_workflows_for_are_answered_with_the_reason() -> Result<(), WebhookError> {
     for (event, body, reason) in [
         ("status", json!({ "context": "troupe / ci (status)", "state": "pending" }), "Troupe's own"),
         (
@@ -87,7 +87,7 @@ fn events_that_github_does_not_run_workflows_for_are_answered_with_the_reason() 
 }
 
 #[test]
-fn other_forges_events_have_githubs_names_and_keys() -> Result<(), Rejected> {
+fn other_forges_events_have_githubs_names_and_keys() -> Result<(), WebhookError> {
     let hook = |kind: &str, mut body: Value| {
         body["object_kind"] = kind.into();
         body["project"] = json!({ "path_with_namespace": "o/r" });
@@ -223,7 +223,7 @@ fn other_forges_events_have_githubs_names_and_keys() -> Result<(), Rejected> {
 }
 
 #[test]
-fn reviews_and_line_comments_build_the_pull_request_and_stay_those_of_a_fork() -> Result<(), Rejected> {
+fn reviews_and_line_comments_build_the_pull_request_and_stay_those_of_a_fork() -> Result<(), WebhookError> {
     let (review, comment) = (EventKind::PullRequestReview, EventKind::PullRequestReviewComment);
     for (forge, event, more, kind, action) in [
         (Forge::GitHub, "pull_request_review", json!({ "action": "submitted" }), review, "submitted"),
@@ -261,7 +261,7 @@ fn reviews_and_line_comments_build_the_pull_request_and_stay_those_of_a_fork() -
 
 /// A comment on a whole pull request is one on its issue. Its runs build the default branch.
 #[test]
-fn comments_on_pull_requests_use_nothing_of_them() -> Result<(), Rejected> {
+fn comments_on_pull_requests_use_nothing_of_them() -> Result<(), WebhookError> {
     let (_, mut gitlab) = pull_request(Forge::GitLab).expect("it has merge requests");
     gitlab["object_kind"] = "note".into();
     gitlab["merge_request"] = gitlab["object_attributes"].take();
@@ -286,7 +286,7 @@ fn comments_on_pull_requests_use_nothing_of_them() -> Result<(), Rejected> {
 
 /// The only events with a fork's payload and secrets. Nothing in them may lead to the fork's commits.
 #[test]
-fn a_pull_request_is_also_one_for_the_default_branch() -> Result<(), Rejected> {
+fn a_pull_request_is_also_one_for_the_default_branch() -> Result<(), WebhookError> {
     for forge in Forge::ALL {
         let Some((event, body)) = pull_request(forge) else { continue };
         let told = sent(forge, event, &body)?.deliveries();
@@ -298,7 +298,7 @@ fn a_pull_request_is_also_one_for_the_default_branch() -> Result<(), Rejected> {
             payload: request.event.payload.clone(),
             whole: request.event.whole.clone(),
             base_ref: "refs/heads/main".to_owned(),
-            ..domain::Event::of(EventKind::PullRequestTarget)
+            ..domain::Event::new(EventKind::PullRequestTarget)
         };
         assert_eq!(target.event, wanted, "{forge:?}");
         assert!(target.key != request.key && target.digest != request.digest, "{forge:?}");
@@ -307,7 +307,7 @@ fn a_pull_request_is_also_one_for_the_default_branch() -> Result<(), Rejected> {
 }
 
 #[test]
-fn forges_without_events_for_new_and_deleted_refs_imply_them_by_pushes() -> Result<(), Rejected> {
+fn forges_without_events_for_new_and_deleted_refs_imply_them_by_pushes() -> Result<(), WebhookError> {
     let implied = |told: &Deliveries| -> Vec<(EventKind, String)> {
         told.implied.iter().map(|one| (one.event.kind, one.event.git_ref.clone())).collect()
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use forge::{Commit, Event, Forge, ParsedEvent, PullRequest, Push, Received, RefChange, Rejected};
+use forge::{Commit, Event, Forge, ParsedEvent, PullRequest, Push, RefChange, Webhook, WebhookError};
 use serde_json::Value;
 
 use crate::support::payloads::places;
@@ -57,7 +57,7 @@ fn event_name(forge: Forge, file: &str, body: &Value) -> String {
 }
 
 /// Every payload of the six forges: its name, the result, and the golden file if there is one.
-fn payloads(corpora: &Path) -> Result<Vec<(String, Received, Option<Value>)>> {
+fn payloads(corpora: &Path) -> Result<Vec<(String, Webhook, Option<Value>)>> {
     let mut all = Vec::new();
     for (folder, forge) in FOLDERS {
         for file in fs::read_dir(corpora.join("forge-webhooks").join(folder))? {
@@ -90,7 +90,7 @@ fn every_github_payload_is_normalised_or_answered() -> Result {
             let body = fs::read(&file)?;
             let received =
                 send(Forge::GitHub, &event, &body).map_err(|e| format!("{}: {e}", file.display()))?;
-            match &received.what[..] {
+            match &received.events[..] {
                 [ParsedEvent::Event(told)] => {
                     events += 1;
                     github_facts(&serde_json::from_slice(&body)?, &received, told);
@@ -148,7 +148,7 @@ const RUN: [&str; 27] = [
 const STARTS_NOTHING: [&str; 1] = ["the checks are not completed"];
 
 /// Compares the result with the payload itself, because GitHub's payloads have no golden files.
-fn github_facts(body: &Value, received: &Received, event: &Event) {
+fn github_facts(body: &Value, received: &Webhook, event: &Event) {
     assert_eq!(received.repository.name, text(&body["repository"]["full_name"]));
     assert_eq!(received.repository.default_branch, text(&body["repository"]["default_branch"]));
     assert_eq!(received.sender.login, text(&body["sender"]["login"]));
@@ -184,7 +184,7 @@ fn every_payload_of_every_forge_is_normalised_or_answered() -> Result {
         let folder = name.split('/').next().unwrap_or_default();
         let (events, no_runs) = counts.entry(folder.to_owned()).or_default();
         assert!(!received.repository.name.is_empty() || name.starts_with("github/"), "{name}");
-        for what in &received.what {
+        for what in &received.events {
             match what {
                 ParsedEvent::Event(_) => *events += 1,
                 ParsedEvent::NoRun(reason) => {
@@ -205,7 +205,7 @@ fn pushes_tags_and_pull_requests_agree_with_the_golden_files() -> Result {
     let corpora = corpora();
     let mut agreed: BTreeMap<String, u32> = BTreeMap::new();
     for (name, received, golden) in payloads(&corpora)? {
-        let (Some(golden), [ParsedEvent::Event(event)]) = (golden, &received.what[..]) else { continue };
+        let (Some(golden), [ParsedEvent::Event(event)]) = (golden, &received.events[..]) else { continue };
         repository(&name, &received, &golden["Repo"]);
         let sender = text(&golden["Sender"]["Login"]);
         assert!(received.sender.login == sender || sender.is_empty(), "{name}: {:?}", received.sender);
@@ -244,7 +244,7 @@ fn no_other_field_of_a_genuine_payload_is_needed() -> Result {
             let body: Value = serde_json::from_slice(&fs::read(&file)?)?;
             let event = event_name(forge, &stem, &body);
             // Only the repository is read from other events.
-            if let [ParsedEvent::NoRun(_)] = &send(forge, &event, body.to_string().as_bytes())?.what[..] {
+            if let [ParsedEvent::NoRun(_)] = &send(forge, &event, body.to_string().as_bytes())?.events[..] {
                 continue;
             }
             let mut all = Vec::new();
@@ -255,7 +255,7 @@ fn no_other_field_of_a_genuine_payload_is_needed() -> Result {
                 let mut other = body.clone();
                 *other.pointer_mut(&place).ok_or("it was found there")? = Value::Null;
                 let answer = send(forge, &event, other.to_string().as_bytes());
-                let needed = matches!(&answer, Err(Rejected::Malformed { why })
+                let needed = matches!(&answer, Err(WebhookError::Malformed { why })
                     if why.starts_with("ref is ") || why.starts_with("after is "));
                 assert!(answer.is_ok() || needed, "{folder}/{stem} {place}: {answer:?}");
                 tried += 1;
@@ -267,7 +267,7 @@ fn no_other_field_of_a_genuine_payload_is_needed() -> Result {
     Ok(())
 }
 
-fn repository(name: &str, received: &Received, golden: &Value) {
+fn repository(name: &str, received: &Webhook, golden: &Value) {
     let expected = format!("{}/{}", text(&golden["Namespace"]), text(&golden["Name"]));
     assert_eq!(received.repository.name, expected, "{name}");
     let clone = text(&golden["Clone"]);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use domain::EventKind;
-use forge::{Action, Forge, Rejected, receive};
+use forge::{Action, Forge, WebhookError, receive};
 use serde_json::{Value, json};
 
 use crate::support;
@@ -14,23 +14,27 @@ use crate::support::payloads::{OTHER, only_push, only_request, places, pull_requ
 use crate::support::{NOW, SECRET, SHA, headers, hmac, standard};
 
 #[test]
-fn every_forge_is_known_by_its_headers_and_its_push_read() -> Result<(), Rejected> {
+fn every_forge_is_known_by_its_headers_and_its_push_read() -> Result<(), WebhookError> {
     for forge in Forge::ALL {
         let (event, body) = push(forge);
         let received = sent(forge, event, &body)?;
         assert_eq!((received.forge, &*received.event_name), (forge, event));
         assert_eq!(received.key, format!("{}:d-1", forge.as_str()));
-        assert_eq!((&*received.repository.name, received.sender.shown()), ("o/r", "ada"), "{forge:?}");
+        assert_eq!(
+            (&*received.repository.name, received.sender.login_or_name()),
+            ("o/r", "ada"),
+            "{forge:?}"
+        );
         let told = only_push(&received);
         assert_eq!((&*told.git_ref, &*told.commit), ("refs/heads/main", SHA), "{forge:?}");
         assert_eq!((&*told.before, &*told.after, told.created), (OTHER, SHA, false), "{forge:?}");
         let head = told.head.as_ref().expect("every forge says something of the head");
         assert_eq!(head.title(), "title", "{forge:?}");
         // The author of the commit must not be mixed up with the person who pushed.
-        assert_ne!(head.author.shown(), "ada", "{forge:?}");
+        assert_ne!(head.author.login_or_name(), "ada", "{forge:?}");
         let lists = !matches!(forge, Forge::Bitbucket | Forge::BitbucketDataCenter | Forge::Generic);
         assert_eq!(told.changed.paths, if lists { vec!["a", "b"] } else { vec![] }, "{forge:?}");
-        assert_eq!(told.changed.whole, lists && forge != Forge::Gogs, "{forge:?}");
+        assert_eq!(told.changed.is_complete, lists && forge != Forge::Gogs, "{forge:?}");
         if forge != Forge::Generic {
             assert!(received.repository.is_cloned_from("ssh://git@other.example/o/r"), "{forge:?}");
             assert_eq!(received.repository.http_url, "https://forge.example/o/r.git", "{forge:?}");
@@ -45,7 +49,7 @@ fn every_forge_is_known_by_its_headers_and_its_push_read() -> Result<(), Rejecte
             "{forge:?}"
         );
         assert_eq!(payload["head_commit"]["message"], "title\n\nrest", "{forge:?}");
-        assert_eq!(payload["changed_paths"].is_array(), told.changed.whole, "{forge:?}");
+        assert_eq!(payload["changed_paths"].is_array(), told.changed.is_complete, "{forge:?}");
     }
     Ok(())
 }
@@ -73,14 +77,14 @@ fn signature_is_required_and_verified_for_every_forge() {
             headers.extend(signature.map(|signature| (name, signature.to_owned())));
             let answer = receive(&headers, body.as_bytes(), SECRET, NOW);
             assert!(
-                matches!(answer, Err(Rejected::Unauthorized { .. })),
+                matches!(answer, Err(WebhookError::Unauthorized { .. })),
                 "{forge:?} {signature:?}: {answer:?}"
             );
         }
         assert!(receive(&good, body.as_bytes(), "another secret", NOW).is_err(), "{forge:?}");
         assert!(matches!(
             receive(&good, body.as_bytes(), "", NOW),
-            Err(Rejected::Unauthorized { why: "the repository has no secret to check it with" })
+            Err(WebhookError::Unauthorized { why: "the repository has no secret to check it with" })
         ));
         // GitLab's plain token does not cover the body. All other signatures do.
         let other = receive(&good, format!(" {body}").as_bytes(), SECRET, NOW);
@@ -89,7 +93,7 @@ fn signature_is_required_and_verified_for_every_forge() {
 }
 
 #[test]
-fn a_signing_token_of_gitlab_is_never_taken_as_a_plain_one() -> Result<(), Rejected> {
+fn a_signing_token_of_gitlab_is_never_taken_as_a_plain_one() -> Result<(), WebhookError> {
     let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
     let key = STANDARD.decode(&secret[6..]).expect("base64");
     let (event, body) = push(Forge::GitLab);
@@ -104,12 +108,12 @@ fn a_signing_token_of_gitlab_is_never_taken_as_a_plain_one() -> Result<(), Rejec
     headers.insert("x-gitlab-token", secret.to_owned());
     headers.remove("webhook-signature");
     let answer = receive(&headers, body.as_bytes(), secret, NOW);
-    assert_eq!(answer, Err(Rejected::Unauthorized { why: "webhook-signature is missing" }));
+    assert_eq!(answer, Err(WebhookError::Unauthorized { why: "webhook-signature is missing" }));
     Ok(())
 }
 
 #[test]
-fn gitlab_events_that_share_a_uuid_are_separate_deliveries() -> Result<(), Rejected> {
+fn gitlab_events_that_share_a_uuid_are_separate_deliveries() -> Result<(), WebhookError> {
     let (event, body) = push(Forge::GitLab);
     let key = |body: &Value| {
         let body = body.to_string();
@@ -126,7 +130,7 @@ fn gitlab_events_that_share_a_uuid_are_separate_deliveries() -> Result<(), Rejec
 }
 
 #[test]
-fn a_proxys_request_id_does_not_make_a_data_center_of_the_cloud() -> Result<(), Rejected> {
+fn a_proxys_request_id_does_not_make_a_data_center_of_the_cloud() -> Result<(), WebhookError> {
     let (event, body) = push(Forge::Bitbucket);
     let body = body.to_string();
     let mut headers = headers(Forge::Bitbucket, event, body.as_bytes());
@@ -142,14 +146,22 @@ fn a_proxys_request_id_does_not_make_a_data_center_of_the_cloud() -> Result<(), 
 }
 
 #[test]
-fn pull_requests_of_every_forge_are_parsed() -> Result<(), Rejected> {
+fn pull_requests_of_every_forge_are_parsed() -> Result<(), WebhookError> {
     for forge in Forge::ALL {
         let Some((event, body)) = pull_request(forge) else { continue };
         let received = sent(forge, event, &body)?;
-        assert_eq!((&*received.repository.name, received.sender.shown()), ("o/r", "eve"), "{forge:?}");
+        assert_eq!(
+            (&*received.repository.name, received.sender.login_or_name()),
+            ("o/r", "eve"),
+            "{forge:?}"
+        );
         let told = only_request(&received);
         assert_eq!((told.number, &*told.title, &told.action), (7, "Please", &Action::Opened), "{forge:?}");
-        assert_eq!((told.author.shown(), told.from_fork, told.merged), ("eve", true, false), "{forge:?}");
+        assert_eq!(
+            (told.author.login_or_name(), told.from_fork, told.merged),
+            ("eve", true, false),
+            "{forge:?}"
+        );
         let (head, base) = (&told.head, &told.base);
         assert_eq!((&*head.branch, &*head.repository), ("topic", "eve/r"), "{forge:?}");
         assert_eq!((&*base.branch, &*base.repository), ("main", "o/r"), "{forge:?}");
@@ -210,7 +222,7 @@ fn unneeded_fields_may_contain_anything() {
                 *other.pointer_mut(place).expect("it was found there") = strange.clone();
                 let answer = sent(forge, event, &other);
                 // A ref and its new target are required, and the ref must be valid.
-                let needed = matches!(&answer, Err(Rejected::Malformed { why })
+                let needed = matches!(&answer, Err(WebhookError::Malformed { why })
                     if why.starts_with("ref is ") || why.starts_with("after is "));
                 assert!(answer.is_ok() || needed, "{forge:?} {place} {strange}: {answer:?}");
                 tried += 1;
@@ -233,10 +245,10 @@ fn a_byte_that_was_changed_is_an_answer_or_an_error() {
                 changed[at] = other;
                 match support::send(forge, event, &changed) {
                     Ok(received) => {
-                        assert!(!received.what.is_empty());
+                        assert!(!received.events.is_empty());
                         answers += 1;
                     }
-                    Err(Rejected::Malformed { .. }) => errors += 1,
+                    Err(WebhookError::Malformed { .. }) => errors += 1,
                     Err(other) => panic!("{forge:?} {event}, byte {at}: {other}"),
                 }
             }
@@ -246,7 +258,7 @@ fn a_byte_that_was_changed_is_an_answer_or_an_error() {
 }
 
 #[test]
-fn half_a_character_is_no_reason_to_refuse_a_push() -> Result<(), Rejected> {
+fn half_a_character_is_no_reason_to_refuse_a_push() -> Result<(), WebhookError> {
     let (event, body) = push(Forge::BitbucketDataCenter);
     for (written, read) in [
         (r"a\ud83d", "a\u{fffd}"),
@@ -268,7 +280,7 @@ fn half_a_character_is_no_reason_to_refuse_a_push() -> Result<(), Rejected> {
 }
 
 #[test]
-fn stored_texts_are_truncated() -> Result<(), Rejected> {
+fn stored_texts_are_truncated() -> Result<(), WebhookError> {
     let long = "x".repeat(100_000);
     let (event, mut body) = push(Forge::GitHub);
     body["head_commit"]["message"] = json!(long);
@@ -280,7 +292,7 @@ fn stored_texts_are_truncated() -> Result<(), Rejected> {
     assert_eq!(told.head.as_ref().map(|head| (head.title().len(), head.message.len())), Some((200, 4096)));
     assert_eq!(received.sender.login.len(), 200);
     assert!(received.repository.http_url.len() <= 4096);
-    assert_eq!((told.changed.paths.len(), told.changed.whole), (3000, false));
+    assert_eq!((told.changed.paths.len(), told.changed.is_complete), (3000, false));
     // Texts must not be cut in the middle of a character.
     body["repository"]["clone_url"] = json!("\u{20ac}".repeat(10_000));
     assert_eq!(sent(Forge::GitHub, event, &body)?.repository.http_url.len() % 3, 0);
@@ -288,7 +300,7 @@ fn stored_texts_are_truncated() -> Result<(), Rejected> {
 }
 
 #[test]
-fn pings_and_events_that_start_nothing_are_answered() -> Result<(), Rejected> {
+fn pings_and_events_that_start_nothing_are_answered() -> Result<(), WebhookError> {
     for (forge, event, body, reason) in [
         (Forge::GitHub, "ping", json!({ "zen": "z" }), "ping"),
         (Forge::BitbucketDataCenter, "diagnostics:ping", json!({ "test": true }), "ping"),
@@ -309,7 +321,7 @@ fn pings_and_events_that_start_nothing_are_answered() -> Result<(), Rejected> {
 }
 
 #[test]
-fn a_form_is_signed_as_it_is_sent() -> Result<(), Rejected> {
+fn a_form_is_signed_as_it_is_sent() -> Result<(), WebhookError> {
     for forge in [Forge::GitHub, Forge::Gitea, Forge::Forgejo, Forge::Gogs] {
         let (event, body) = push(forge);
         let form = form_urlencoded::Serializer::new(String::new())
@@ -326,7 +338,10 @@ fn a_form_is_signed_as_it_is_sent() -> Result<(), Rejected> {
             ("content-type", "application/x-www-form-urlencoded".to_owned()),
         ]);
         let answer = receive(&headers, unsigned.as_bytes(), SECRET, NOW);
-        assert!(matches!(&answer, Err(Rejected::Malformed { why }) if why.contains("payload")), "{answer:?}");
+        assert!(
+            matches!(&answer, Err(WebhookError::Malformed { why }) if why.contains("payload")),
+            "{answer:?}"
+        );
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use domain::EventKind;
-use forge::{Forge, Received, Rejected, receive};
+use forge::{Forge, Webhook, WebhookError, receive};
 
 use crate::support::{NOW, SECRET, SHA, hmac};
 
@@ -26,14 +26,14 @@ fn github(event: &'static str, body: &[u8]) -> BTreeMap<&'static str, String> {
     ])
 }
 
-fn event(received: &Received) -> domain::Event {
+fn event(received: &Webhook) -> domain::Event {
     let mut told = received.deliveries();
     assert_eq!((told.all.len(), told.reason()), (1, None), "{received:?}");
     told.all.remove(0).event
 }
 
 #[test]
-fn a_genuine_push_becomes_an_event() -> Result<(), Rejected> {
+fn a_genuine_push_becomes_an_event() -> Result<(), WebhookError> {
     let body = push_body();
     let received = receive(&github("push", &body), &body, SECRET, NOW)?;
     assert_eq!((received.forge, received.key.as_str()), (Forge::GitHub, "github:d-1"));
@@ -63,14 +63,14 @@ fn a_missing_wrong_or_unreadable_signature_is_refused_before_parsing() {
         let mut headers = github("push", body);
         headers.remove("x-hub-signature-256");
         headers.extend(signature.map(|signature| ("x-hub-signature-256", signature)));
-        assert_eq!(receive(&headers, body, SECRET, NOW), Err(Rejected::Unauthorized { why }));
+        assert_eq!(receive(&headers, body, SECRET, NOW), Err(WebhookError::Unauthorized { why }));
     }
 }
 
 /// The library promises a comparison in constant time (`Mac::verify_slice`). This test shows that it compares
 /// everything.
 #[test]
-fn a_signature_that_differs_in_any_bit_or_length_is_refused() -> Result<(), Rejected> {
+fn a_signature_that_differs_in_any_bit_or_length_is_refused() -> Result<(), WebhookError> {
     let body = push_body();
     let right = hmac(SECRET.as_bytes(), &[&body]);
     let with = |signature: &[u8]| {
@@ -79,7 +79,7 @@ fn a_signature_that_differs_in_any_bit_or_length_is_refused() -> Result<(), Reje
         receive(&headers, &body, SECRET, NOW)
     };
     with(&right)?;
-    let refused = Err(Rejected::Unauthorized { why: "it does not match the body" });
+    let refused = Err(WebhookError::Unauthorized { why: "it does not match the body" });
     for bit in 0..right.len() * 8 {
         let mut wrong = right.clone();
         wrong[bit / 8] ^= 1 << (bit % 8);
@@ -93,7 +93,7 @@ fn a_signature_that_differs_in_any_bit_or_length_is_refused() -> Result<(), Reje
 }
 
 #[test]
-fn gitea_and_forgejo_are_told_from_github_whose_headers_they_also_send() -> Result<(), Rejected> {
+fn gitea_and_forgejo_are_told_from_github_whose_headers_they_also_send() -> Result<(), WebhookError> {
     let body = push_body();
     let signature = hex::encode(hmac(SECRET.as_bytes(), &[&body]));
     let mut headers = github("push", &body);
@@ -104,14 +104,14 @@ fn gitea_and_forgejo_are_told_from_github_whose_headers_they_also_send() -> Resu
     headers.insert("x-forgejo-event", "push".to_owned());
     headers.insert("x-forgejo-delivery", "f-1".to_owned());
     let unsigned = receive(&headers, &body, SECRET, NOW);
-    assert_eq!(unsigned, Err(Rejected::Unauthorized { why: "X-Forgejo-Signature is missing" }));
+    assert_eq!(unsigned, Err(WebhookError::Unauthorized { why: "X-Forgejo-Signature is missing" }));
     headers.insert("x-forgejo-signature", signature);
     assert_eq!(receive(&headers, &body, SECRET, NOW)?.key, "forgejo:f-1");
     Ok(())
 }
 
 #[test]
-fn the_generic_webhook_is_signed_as_standard_webhooks_says() -> Result<(), Rejected> {
+fn the_generic_webhook_is_signed_as_standard_webhooks_says() -> Result<(), WebhookError> {
     // The key, id, time and body come from the example in the libraries of the Standard Webhooks
     // specification.
     let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
@@ -127,14 +127,14 @@ fn the_generic_webhook_is_signed_as_standard_webhooks_says() -> Result<(), Rejec
     let then = 1_614_265_330;
     // The signature is valid, so the error must be about the body.
     let answer = receive(&headers(signature, then), body, secret, then);
-    assert!(matches!(answer, Err(Rejected::Malformed { .. })), "{answer:?}");
+    assert!(matches!(answer, Err(WebhookError::Malformed { .. })), "{answer:?}");
     for (signature, now) in [(signature, then + 301), ("v1,AAAA", then), ("v2,abc", then)] {
         let answer = receive(&headers(signature, then), body, secret, now);
-        assert!(matches!(answer, Err(Rejected::Unauthorized { .. })), "{signature} at {now}: {answer:?}");
+        assert!(matches!(answer, Err(WebhookError::Unauthorized { .. })), "{signature} at {now}: {answer:?}");
     }
     // The same key without its prefix, as some senders show it.
     let bare = receive(&headers(signature, then), body, "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", then);
-    assert!(matches!(bare, Err(Rejected::Malformed { .. })), "{bare:?}");
+    assert!(matches!(bare, Err(WebhookError::Malformed { .. })), "{bare:?}");
     let body = format!(r#"{{"ref":"refs/tags/v1","after":"{SHA}","sender":"bot","message":"m"}}"#);
     let signed = hmac(SECRET.as_bytes(), &[b"msg_p5jXN8AQM9LWM0D4loKWxJek.1614265330.", body.as_bytes()]);
     use base64::Engine as _;
@@ -145,7 +145,7 @@ fn the_generic_webhook_is_signed_as_standard_webhooks_says() -> Result<(), Rejec
 }
 
 #[test]
-fn signed_id_alone_identifies_a_delivery() -> Result<(), Rejected> {
+fn signed_id_alone_identifies_a_delivery() -> Result<(), WebhookError> {
     use base64::Engine as _;
     let sent = |id: &'static str, body: &str| {
         let signed = hmac(SECRET.as_bytes(), &[format!("{id}.{NOW}.{body}").as_bytes()]);
@@ -155,7 +155,7 @@ fn signed_id_alone_identifies_a_delivery() -> Result<(), Rejected> {
             ("webhook-signature", format!("v1,{}", base64::engine::general_purpose::STANDARD.encode(signed))),
         ]);
         let received = receive(&headers, body.as_bytes(), SECRET, NOW)?;
-        Ok::<_, Rejected>((received.key, received.digest))
+        Ok::<_, WebhookError>((received.key, received.digest))
     };
     let body = |message: &str| format!(r#"{{"ref":"refs/heads/x","after":"{SHA}","message":"{message}"}}"#);
     let (first, again) = (sent("a", &body("m"))?, sent("a", &body("other"))?);
@@ -175,7 +175,7 @@ fn a_secret_that_begins_as_a_signing_key_must_be_one() {
 }
 
 #[test]
-fn ping_deletion_and_unknown_events_are_answered_with_a_reason() -> Result<(), Rejected> {
+fn ping_deletion_and_unknown_events_are_answered_with_a_reason() -> Result<(), WebhookError> {
     let deleted =
         format!(r#"{{"ref":"refs/heads/x","before":"{SHA}","after":"{}","deleted":true}}"#, "0".repeat(40));
     for (name, body, reason) in [
@@ -188,7 +188,7 @@ fn ping_deletion_and_unknown_events_are_answered_with_a_reason() -> Result<(), R
         let told = received.deliveries();
         assert!(told.all.is_empty(), "{name}: {told:?}");
         assert!(told.reason().is_some_and(|why| why.contains(reason)), "{name}: {told:?}");
-        assert!(!received.what.is_empty(), "{name}");
+        assert!(!received.events.is_empty(), "{name}");
     }
     Ok(())
 }
@@ -217,12 +217,12 @@ fn bad_payloads_name_the_field() {
     let invalid = [b"{\"ref\":\"".as_slice(), &[0xff, 0xfe], b"\"}"].concat();
     assert!(matches!(
         receive(&github("push", &invalid), &invalid, SECRET, NOW),
-        Err(Rejected::Malformed { .. })
+        Err(WebhookError::Malformed { .. })
     ));
 }
 
 #[test]
-fn a_form_is_unwrapped() -> Result<(), Rejected> {
+fn a_form_is_unwrapped() -> Result<(), WebhookError> {
     let json = String::from_utf8(push_body()).expect("text");
     let body = form_urlencoded::Serializer::new(String::new()).append_pair("payload", &json).finish();
     let mut headers = github("push", body.as_bytes());

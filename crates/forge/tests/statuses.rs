@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use forge::Forge;
-use forge::status::{Next, Request, RequestError, State, Status, next, request};
+use forge::status::{Request, RequestError, RetryDecision, State, Status, classify_response, request};
 use serde_json::{Value, json};
 
 const SHA: &str = "0123456789abcdef0123456789abcdef01234567";
@@ -188,22 +188,22 @@ fn status_with_an_unsafe_field_is_not_sent() {
     assert!(!format!("{odd:?}").contains("s3cret"), "{odd:?}");
 }
 
-fn after(forge: Forge, code: u16, headers: &[(&'static str, &str)], body: &str) -> Next {
+fn after(forge: Forge, code: u16, headers: &[(&'static str, &str)], body: &str) -> RetryDecision {
     let headers: BTreeMap<&str, String> =
         headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-    next(forge, code, &headers, body.as_bytes(), NOW)
+    classify_response(forge, code, &headers, body.as_bytes(), NOW)
 }
 
 #[test]
 fn what_was_taken_is_done() {
     for forge in Forge::ALL {
         for code in [200, 201, 204] {
-            assert_eq!(after(forge, code, &[], ""), Next::Done, "{forge:?}");
+            assert_eq!(after(forge, code, &[], ""), RetryDecision::Done, "{forge:?}");
         }
     }
     let said = r#"{"message":"Cannot transition status via :enqueue from :pending (Reason(s): ...)"}"#;
-    assert_eq!(after(Forge::GitLab, 400, &[], said), Next::Done);
-    assert!(matches!(after(Forge::GitHub, 400, &[], said), Next::Never { .. }));
+    assert_eq!(after(Forge::GitLab, 400, &[], said), RetryDecision::Done);
+    assert!(matches!(after(Forge::GitHub, 400, &[], said), RetryDecision::GiveUp { .. }));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn limits_say_when_to_come_again() {
         (Forge::GitLab, 409, vec![], "", 0),
         (Forge::GitLab, 408, vec![], "", 0),
     ] {
-        let expected = Next::Again { after_seconds: seconds };
+        let expected = RetryDecision::Retry { after_seconds: seconds };
         assert_eq!(after(forge, code, &headers, body), expected, "{forge:?} {code} {headers:?}");
     }
 }
@@ -249,7 +249,7 @@ fn what_will_never_be_taken_is_not_tried_again() {
         (301, "", "has moved"),
         (400, "bad\u{1b}[31m\nrequest", "bad [31m request"),
     ] {
-        let Next::Never { why } = after(Forge::GitHub, code, &left, said) else { panic!("{code}") };
+        let RetryDecision::GiveUp { why } = after(Forge::GitHub, code, &left, said) else { panic!("{code}") };
         assert!(why.contains(part) && why.contains(&code.to_string()), "{why}");
         assert!(!why.contains(char::is_control), "{why:?}");
     }
@@ -261,8 +261,14 @@ fn what_will_never_be_taken_is_not_tried_again() {
         (Forge::Gitea, "{}", false),
         (Forge::GitHub, missing, false),
     ] {
-        assert_eq!(matches!(after(forge, 500, &[], said), Next::Never { .. }), is_never, "{forge:?} {said}");
+        assert_eq!(
+            matches!(after(forge, 500, &[], said), RetryDecision::GiveUp { .. }),
+            is_never,
+            "{forge:?} {said}"
+        );
     }
-    let Next::Never { why } = after(Forge::GitHub, 422, &[], &"x".repeat(5000)) else { panic!("422") };
+    let RetryDecision::GiveUp { why } = after(Forge::GitHub, 422, &[], &"x".repeat(5000)) else {
+        panic!("422")
+    };
     assert!(why.len() < 200, "{why}");
 }

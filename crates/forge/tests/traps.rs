@@ -1,13 +1,13 @@
 //! Tests the peculiarities of each forge, and pushes with several refs.
 
-use forge::{Action, Event, Forge, ParsedEvent, Rejected, receive};
+use forge::{Action, Event, Forge, ParsedEvent, WebhookError, receive};
 use serde_json::{Value, json};
 
 use crate::support::payloads::{OTHER, ZERO, hub, only_push, only_request, pull_request, push, sent};
 use crate::support::{NOW, SECRET, SHA, headers};
 
 #[test]
-fn github_tag_push_contains_the_commit_behind_the_tag() -> Result<(), Rejected> {
+fn github_tag_push_contains_the_commit_behind_the_tag() -> Result<(), WebhookError> {
     let body =
         hub(json!({ "ref": "refs/tags/v1", "before": ZERO, "after": OTHER, "created": true, "commits": [],
         "head_commit": { "id": SHA, "message": "title" } }));
@@ -15,7 +15,7 @@ fn github_tag_push_contains_the_commit_behind_the_tag() -> Result<(), Rejected> 
     let told = only_push(&received);
     assert_eq!((&*told.after, &*told.commit, told.created), (OTHER, SHA, true));
     // A new ref at an existing commit lists no commits. That does not mean that nothing changed.
-    assert!(!told.changed.whole);
+    assert!(!told.changed.is_complete);
     assert_eq!(received.deliveries().all[0].event.commit, SHA);
     let forced = hub(json!({ "ref": "refs/heads/x", "before": OTHER, "after": SHA, "forced": true }));
     assert_eq!(only_push(&sent(Forge::GitHub, "push", &forced)?).forced, Some(true));
@@ -23,13 +23,13 @@ fn github_tag_push_contains_the_commit_behind_the_tag() -> Result<(), Rejected> 
 }
 
 #[test]
-fn a_list_of_commits_that_ends_early_is_not_whole() -> Result<(), Rejected> {
+fn a_list_of_commits_that_ends_early_is_not_whole() -> Result<(), WebhookError> {
     let commit = |n: usize| json!({ "id": format!("{n:040}"), "modified": ["a"] });
     let with = |forge, count: usize, total: u64| {
         let commits: Vec<Value> = (0..count).map(commit).collect();
         let body = hub(json!({ "ref": "refs/heads/x", "before": OTHER, "after": SHA, "commits": commits,
             "total_commits": total, "total_commits_count": total, "object_kind": "push" }));
-        sent(forge, "push", &body).map(|received| only_push(&received).changed.whole)
+        sent(forge, "push", &body).map(|received| only_push(&received).changed.is_complete)
     };
     assert!(with(Forge::GitHub, 2047, 0)? && !with(Forge::GitHub, 2048, 0)?);
     assert!(with(Forge::Gitea, 5, 5)? && !with(Forge::Gitea, 5, 6)? && !with(Forge::Forgejo, 5, 0)?);
@@ -39,7 +39,7 @@ fn a_list_of_commits_that_ends_early_is_not_whole() -> Result<(), Rejected> {
 }
 
 #[test]
-fn gogs_tells_of_a_tag_by_its_creation_alone() -> Result<(), Rejected> {
+fn gogs_tells_of_a_tag_by_its_creation_alone() -> Result<(), WebhookError> {
     let tag = |sha: &str| hub(json!({ "ref": "v1", "ref_type": "tag", "sha": sha }));
     let received = sent(Forge::Gogs, "create", &tag(SHA))?;
     let told = only_push(&received);
@@ -51,14 +51,14 @@ fn gogs_tells_of_a_tag_by_its_creation_alone() -> Result<(), Rejected> {
     let branch = hub(json!({ "ref": "x", "ref_type": "branch" }));
     for (forge, body) in [(Forge::Gogs, &branch), (Forge::Gitea, &tag(SHA)), (Forge::GitHub, &tag(SHA))] {
         let received = sent(forge, "create", body)?;
-        assert!(matches!(&received.what[..], [ParsedEvent::Event(Event::Created(_))]), "{received:?}");
+        assert!(matches!(&received.events[..], [ParsedEvent::Event(Event::Created(_))]), "{received:?}");
         assert_eq!(received.deliveries().all[0].event.kind, domain::EventKind::Create);
     }
     Ok(())
 }
 
 #[test]
-fn deletions_are_told_in_every_way_in_which_forges_tell_them() -> Result<(), Rejected> {
+fn deletions_are_told_in_every_way_in_which_forges_tell_them() -> Result<(), WebhookError> {
     let short = hub(json!({ "ref": "v1", "ref_type": "tag" }));
     let pushed = hub(json!({ "ref": "refs/tags/v1", "before": SHA, "after": ZERO, "deleted": true }));
     let gitlab = json!({ "object_kind": "tag_push", "ref": "refs/tags/v1", "before": SHA, "after": ZERO });
@@ -75,7 +75,9 @@ fn deletions_are_told_in_every_way_in_which_forges_tell_them() -> Result<(), Rej
         (Forge::BitbucketDataCenter, "repo:refs_changed", &stash),
     ] {
         let received = sent(forge, event, body)?;
-        let [ParsedEvent::Event(Event::Deleted(change))] = &received.what[..] else { panic!("{received:?}") };
+        let [ParsedEvent::Event(Event::Deleted(change))] = &received.events[..] else {
+            panic!("{received:?}")
+        };
         assert_eq!(change.git_ref, "refs/tags/v1", "{forge:?}");
         assert!(change.commit == SHA || event == "delete", "{forge:?}: {change:?}");
         let told = received.deliveries();
@@ -87,7 +89,7 @@ fn deletions_are_told_in_every_way_in_which_forges_tell_them() -> Result<(), Rej
 }
 
 #[test]
-fn gitlabs_updates_are_told_apart() -> Result<(), Rejected> {
+fn gitlabs_updates_are_told_apart() -> Result<(), WebhookError> {
     let (event, opened) = pull_request(Forge::GitLab).expect("it has merge requests");
     let changed = |current: Value| json!({ "previous": null, "current": current });
     let labels =
@@ -122,12 +124,12 @@ fn gitlabs_updates_are_told_apart() -> Result<(), Rejected> {
     let mut other = opened;
     other["object_attributes"]["action"] = "reopen".into();
     other["user"]["id"] = 4.into();
-    assert_eq!(only_request(&sent(Forge::GitLab, event, &other)?).author.shown(), "");
+    assert_eq!(only_request(&sent(Forge::GitLab, event, &other)?).author.login_or_name(), "");
     Ok(())
 }
 
 #[test]
-fn gitlabs_tag_is_built_where_it_points_to() -> Result<(), Rejected> {
+fn gitlabs_tag_is_built_where_it_points_to() -> Result<(), WebhookError> {
     let body = json!({ "object_kind": "tag_push", "ref": "refs/tags/v1", "before": ZERO, "after": OTHER,
         "checkout_sha": SHA, "project": { "path_with_namespace": "a/b/c" } });
     let received = sent(Forge::GitLab, "System Hook", &body)?;
@@ -138,12 +140,12 @@ fn gitlabs_tag_is_built_where_it_points_to() -> Result<(), Rejected> {
 }
 
 #[test]
-fn several_refs_in_one_push_are_several_deliveries_with_keys_of_their_own() -> Result<(), Rejected> {
+fn several_refs_in_one_push_are_several_deliveries_with_keys_of_their_own() -> Result<(), WebhookError> {
     let change = |git_ref: &str, to: &str| json!({ "refId": git_ref, "fromHash": OTHER, "toHash": to });
     let body = json!({ "changes": [change("refs/heads/a", SHA), change("refs/heads/-b", SHA), change("refs/heads/c", ZERO),
         change("refs/notes/d", SHA), change("refs/tags/e", SHA)] });
     let received = sent(Forge::BitbucketDataCenter, "repo:refs_changed", &body)?;
-    assert_eq!(received.what.len(), 5);
+    assert_eq!(received.events.len(), 5);
     let told = received.deliveries();
     let refs: Vec<&str> = told.all.iter().map(|one| &*one.event.git_ref).collect();
     assert_eq!(refs, ["refs/heads/a", "refs/tags/e"]);
@@ -179,7 +181,7 @@ fn several_refs_in_one_push_are_several_deliveries_with_keys_of_their_own() -> R
 }
 
 #[test]
-fn many_reasons_are_shown_in_short() -> Result<(), Rejected> {
+fn many_reasons_are_shown_in_short() -> Result<(), WebhookError> {
     let change = |n: usize| json!({ "refId": format!("refs/heads/{n}"), "fromHash": SHA, "toHash": ZERO });
     let body = json!({ "changes": (0..4000).map(change).collect::<Vec<_>>() });
     let reason = sent(Forge::BitbucketDataCenter, "repo:refs_changed", &body)?.deliveries().reason();
@@ -190,13 +192,13 @@ fn many_reasons_are_shown_in_short() -> Result<(), Rejected> {
     // Refs beyond the limit are ignored, and the reason says so.
     let endless = json!({ "changes": (0..5000).map(change).collect::<Vec<_>>() });
     let received = sent(Forge::BitbucketDataCenter, "repo:refs_changed", &endless)?;
-    let last = received.what.last();
+    let last = received.events.last();
     assert!(matches!(last, Some(ParsedEvent::NoRun(why)) if why.contains("4096")), "{last:?}");
     Ok(())
 }
 
 #[test]
-fn a_data_centers_names_differ_from_its_urls_in_case_alone() -> Result<(), Rejected> {
+fn a_data_centers_names_differ_from_its_urls_in_case_alone() -> Result<(), WebhookError> {
     let body = json!({ "repository": { "slug": "my-repo", "project": { "key": "PRJ" } }, "test": true });
     let received = sent(Forge::BitbucketDataCenter, "repo:modified", &body)?;
     for (url, same) in [
@@ -214,8 +216,8 @@ fn a_data_centers_names_differ_from_its_urls_in_case_alone() -> Result<(), Rejec
 }
 
 #[test]
-fn labels_and_what_was_written_are_kept_as_github_shapes_them() -> Result<(), Rejected> {
-    let payload = |received: &forge::Received| -> Value {
+fn labels_and_what_was_written_are_kept_as_github_shapes_them() -> Result<(), WebhookError> {
+    let payload = |received: &forge::Webhook| -> Value {
         serde_json::from_str(&received.deliveries().all[0].event.payload).expect("it is JSON")
     };
     let labels = json!([{ "name": "urgent" }, { "name": "docs" }]);
@@ -246,7 +248,7 @@ fn labels_and_what_was_written_are_kept_as_github_shapes_them() -> Result<(), Re
 }
 
 #[test]
-fn the_whole_message_of_the_head_commit_is_kept() -> Result<(), Rejected> {
+fn the_whole_message_of_the_head_commit_is_kept() -> Result<(), WebhookError> {
     for forge in Forge::ALL {
         let (event, body) = push(forge);
         let received = sent(forge, event, &body)?;
@@ -260,20 +262,20 @@ fn the_whole_message_of_the_head_commit_is_kept() -> Result<(), Rejected> {
 }
 
 #[test]
-fn a_branch_may_have_a_part_that_begins_with_a_dash_but_not_begin_with_one() -> Result<(), Rejected> {
+fn a_branch_may_have_a_part_that_begins_with_a_dash_but_not_begin_with_one() -> Result<(), WebhookError> {
     let at = |name: &str| {
         let body = hub(json!({ "ref": format!("refs/heads/{name}"), "before": OTHER, "after": SHA }));
         sent(Forge::GitHub, "push", &body)
     };
     assert_eq!(only_push(&at("feature/-x")?).git_ref, "refs/heads/feature/-x");
-    let Err(Rejected::Malformed { why }) = at("-x") else { panic!("it is taken") };
+    let Err(WebhookError::Malformed { why }) = at("-x") else { panic!("it is taken") };
     assert!(why.contains("does not begin with -"), "{why}");
     Ok(())
 }
 
 /// Anyone who can read a repository on Gitea can push to `refs/for/main` there, without creating a branch.
 #[test]
-fn pull_request_without_a_branch_counts_as_a_fork() -> Result<(), Rejected> {
+fn pull_request_without_a_branch_counts_as_a_fork() -> Result<(), WebhookError> {
     let (event, mut body) = pull_request(Forge::Gitea).expect("it has pull requests");
     body["pull_request"]["head"]["repo"] = body["pull_request"]["base"]["repo"].clone();
     body["pull_request"]["head"]["label"] = json!("topic");

@@ -16,7 +16,7 @@ use super::git::Git;
 use super::mirror::{is_commit_id, is_unused, mark_as_used};
 use super::remote::Remote;
 use super::staging::{self, Commit};
-use super::{CloneUrl, Error, Mirrors, Point, check_ref};
+use super::{CloneUrl, Error, Mirrors, ResolvedRef, check_ref};
 use egress::Trust;
 
 /// Directory of all these mirrors, beside those of the repositories. It is not a repository's id.
@@ -72,12 +72,12 @@ impl Mirrors {
     ///
     /// # Errors
     /// As [`Mirrors::resolve_action`].
-    pub async fn bring_other(
+    pub async fn fetch_other_repository(
         &self,
         repository: &ActionRepository,
         git_ref: &str,
         with_history: bool,
-    ) -> Result<(PathBuf, Point), Error> {
+    ) -> Result<(PathBuf, ResolvedRef), Error> {
         let git_ref = if git_ref.is_empty() { HEAD } else { git_ref };
         let point = self.look_up_action(repository, git_ref, ["heads", "tags"]).await?;
         let add_context = |error| add_context(error, repository, git_ref);
@@ -89,7 +89,7 @@ impl Mirrors {
         if !with_history && point.git_ref.starts_with("refs/tags/") {
             self.ensure_tag(repository, &mirror, &point).await.map_err(add_context)?;
         }
-        Ok((mirror, Point { commit, ..point }))
+        Ok((mirror, ResolvedRef { commit, ..point }))
     }
 
     /// Fetches a tag as it was created, so that `git describe` finds it.
@@ -97,7 +97,7 @@ impl Mirrors {
         &self,
         repository: &ActionRepository,
         mirror: &Path,
-        tag: &Point,
+        tag: &ResolvedRef,
     ) -> Result<(), Error> {
         let lock = self.lock(mirror);
         let _guard = lock.lock().await;
@@ -111,7 +111,7 @@ impl Mirrors {
     async fn ensure_history(
         &self,
         repository: &ActionRepository,
-        point: &Point,
+        point: &ResolvedRef,
     ) -> Result<(PathBuf, String), Error> {
         let mirror = self.action_mirror(repository).with_extension("history");
         let lock = self.lock(&mirror);
@@ -296,7 +296,7 @@ impl Mirrors {
         repository: &ActionRepository,
         git_ref: &str,
         kinds: &[&str],
-    ) -> Result<Point, Error> {
+    ) -> Result<ResolvedRef, Error> {
         let mirror = self.action_mirror(repository);
         {
             let lock = self.lock(&mirror);
@@ -328,7 +328,7 @@ impl Mirrors {
         let (id, name) = found.ok_or_else(|| missing(repository, git_ref))?;
         let name = branch.unwrap_or(name);
         let git_ref = name.strip_suffix("^{}").unwrap_or(name).to_owned();
-        Ok(Point { git_ref, commit: (*id).to_owned() })
+        Ok(ResolvedRef { git_ref, commit: (*id).to_owned() })
     }
 
     /// Asks the server what a branch, tag or commit id names.
@@ -337,13 +337,13 @@ impl Mirrors {
         repository: &ActionRepository,
         git_ref: &str,
         kinds: [&str; 2],
-    ) -> Result<Point, Error> {
+    ) -> Result<ResolvedRef, Error> {
         check_ref(git_ref)?;
         let add_context = |error| add_context(error, repository, git_ref);
         Ok(match is_commit_id(git_ref) {
             true => {
                 self.check_access(repository, git_ref).await?;
-                Point { git_ref: String::new(), commit: git_ref.to_owned() }
+                ResolvedRef { git_ref: String::new(), commit: git_ref.to_owned() }
             }
             false => self.query_ref(repository, git_ref, &kinds).await.map_err(add_context)?,
         })

@@ -143,7 +143,7 @@ impl CloneUrl {
 
     /// The credentials written into the URL, in the form that [`CloneUrl::with_token`] takes.
     #[must_use]
-    pub fn written_token(&self) -> Option<String> {
+    pub fn embedded_token(&self) -> Option<String> {
         match &self.credentials {
             Credentials::Basic(user, password) => Some(format!("{user}:{password}")),
             Credentials::Nobody | Credentials::Key(_) => None,
@@ -269,7 +269,7 @@ impl CloneUrl {
 
     /// Whether both URLs have the same scheme, host and port.
     #[must_use]
-    pub fn is_beside(&self, other: &Self) -> bool {
+    pub fn has_same_origin(&self, other: &Self) -> bool {
         self.url.scheme() == other.url.scheme() && self.host() == other.host() && self.port() == other.port()
     }
 }
@@ -376,7 +376,7 @@ mod tests {
     fn credentials_are_never_shown() -> Result<(), InvalidCloneUrl> {
         let url = CloneUrl::parse("https://us%40er:s3cret@h/o/r.git")?;
         assert_eq!(format!("{url} {url:?} {}", url.redacted()), "https://h/o/r.git ".repeat(3).trim_end());
-        assert_eq!(url.written_token().as_deref(), Some("us@er:s3cret"));
+        assert_eq!(url.embedded_token().as_deref(), Some("us@er:s3cret"));
         let error = CloneUrl::parse("https://u:s3cret@/x").map(|_| ()).unwrap_err().to_string();
         assert!(!error.contains("s3cret"), "{error}");
         Ok(())
@@ -385,7 +385,7 @@ mod tests {
     #[test]
     fn a_token_goes_over_http_and_a_key_over_ssh_alone() -> Result<(), InvalidCloneUrl> {
         let basic = |url: &str, token: &str| {
-            CloneUrl::parse(url)?.with_token(token).map(|url| url.written_token().unwrap_or_default())
+            CloneUrl::parse(url)?.with_token(token).map(|url| url.embedded_token().unwrap_or_default())
         };
         assert_eq!(basic("https://h/o/r.git", "t0k")?, "x-access-token:t0k");
         assert_eq!(basic("https://old:one@h/o/r.git", "t0k")?, "x-access-token:t0k");

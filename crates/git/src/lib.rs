@@ -30,9 +30,9 @@ pub use checkout::{Checkout, checkout};
 pub use clone_url::{CloneUrl, InvalidCloneUrl};
 pub use git::Error;
 pub use lfs::LargeFiles;
-pub use merge::Merged;
+pub use merge::MergeResult;
 pub use mirror::{
-    MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, MAX_WORKFLOWS_BYTES, Mirrors, Point, Source, is_commit_id,
+    MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, MAX_WORKFLOWS_BYTES, Mirrors, ResolvedRef, Source, is_commit_id,
 };
 pub use staging::Sparse;
 pub use submodule_checkout::Submodules;

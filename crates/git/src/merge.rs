@@ -19,7 +19,7 @@ const MAX_OBJECT_BYTES: usize = 8 * 1024;
 const AUTHOR: &str = "Troupe <troupe@troupe.invalid>";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Merged {
+pub enum MergeResult {
     Clean(Merge),
     /// The head is the last commit of the base.
     Same,
@@ -39,18 +39,18 @@ impl Mirrors {
         head: &str,
         git_ref: &str,
         since: Instant,
-    ) -> Result<Merged, Error> {
+    ) -> Result<MergeResult, Error> {
         check_ref(git_ref)?;
-        let (dir, tip) = (self.dir(base.repo), self.look_up(base, since).await?.commit);
+        let (dir, tip) = (self.dir(base.repo), self.resolve_ref(base, since).await?.commit);
         if tip == head {
-            return Ok(Merged::Same);
+            return Ok(MergeResult::Same);
         }
         if let Some(merge) = self.forge_merge(base, &tip, head, git_ref).await? {
-            return Ok(Merged::Clean(merge));
+            return Ok(MergeResult::Clean(merge));
         }
         let tree = match self.merged_tree(&dir, &tip, head).await? {
             Ok(tree) => tree,
-            Err(why) => return Ok(Merged::Conflict(why)),
+            Err(why) => return Ok(MergeResult::Conflict(why)),
         };
         let time = self.commit_time(&dir, &tip).await?.max(self.commit_time(&dir, head).await?);
         let object = format!(
@@ -58,7 +58,7 @@ impl Mirrors {
              committer {AUTHOR} {time} +0000\n\nMerge {head} into {tip}\n"
         );
         let commit = self.write_commit(&dir, &object).await?;
-        Ok(Merged::Clean(Merge { git_ref: git_ref.to_owned(), commit, object }))
+        Ok(MergeResult::Clean(Merge { git_ref: git_ref.to_owned(), commit, object }))
     }
 
     /// Makes sure that the mirror has a merge. `head` is the head of its pull request.

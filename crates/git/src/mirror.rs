@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use domain::{CloneAs, Repo, RepoId, Sealed};
+use domain::{CloneCredential, Repo, RepoId, Sealed};
 use sha2::{Digest, Sha256};
 
 use super::clone_url::Credentials;
@@ -47,7 +47,7 @@ pub struct Source {
 
 /// A ref and commit that the mirror has.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Point {
+pub struct ResolvedRef {
     /// The source's ref. A branch or tag name is expanded to the full ref.
     pub git_ref: String,
     pub commit: String,
@@ -88,16 +88,16 @@ impl Mirrors {
     /// # Errors
     /// A message for people, if the URL is invalid, or the credentials cannot be decrypted or do not fit the
     /// URL. Never shows credentials.
-    pub fn url_of(&self, repo: &Repo) -> Result<CloneUrl, String> {
+    pub fn clone_url(&self, repo: &Repo) -> Result<CloneUrl, String> {
         let url = CloneUrl::parse(&repo.clone_url).map_err(|error| format!("the clone URL: {error}"))?;
         let open = |sealed: &Sealed| {
             let opened = self.vault.open(repo.name.as_str(), Purpose::Fetching, &sealed.0);
             opened.map_err(|error| format!("the credentials of {}: {error}", repo.name))
         };
         let url = match &repo.access.clone {
-            CloneAs::Nobody => Ok(url),
-            CloneAs::Token(token) => url.with_token(&open(token)?),
-            CloneAs::Key(key) => url.with_key(&open(key)?),
+            CloneCredential::Nobody => Ok(url),
+            CloneCredential::Token(token) => url.with_token(&open(token)?),
+            CloneCredential::Key(key) => url.with_key(&open(key)?),
         };
         url.map_err(|error| format!("the credentials of {}: {error}", repo.name))
     }
@@ -120,7 +120,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// [`Error::BadRef`], [`Error::NoSuchCommit`], or git's failure, for example because the server is down.
-    pub async fn ensure(&self, source: &Source) -> Result<Point, Error> {
+    pub async fn ensure(&self, source: &Source) -> Result<ResolvedRef, Error> {
         for text in [&source.git_ref, &source.commit] {
             if !text.is_empty() {
                 check_ref(text)?;
@@ -136,7 +136,7 @@ impl Mirrors {
         if !source.commit.is_empty()
             && let Some(commit) = self.resolve(&dir, &source.commit).await
         {
-            return Ok(Point { git_ref: source.git_ref.clone(), commit });
+            return Ok(ResolvedRef { git_ref: source.git_ref.clone(), commit });
         }
         self.fetch_source(&dir, source, Trust::Registered).await
     }
@@ -146,7 +146,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// As [`Mirrors::ensure`].
-    pub async fn look_up(&self, source: &Source, since: Instant) -> Result<Point, Error> {
+    pub async fn resolve_ref(&self, source: &Source, since: Instant) -> Result<ResolvedRef, Error> {
         let dir = self.dir(source.repo);
         if self.has_fetched(&dir, since)
             && let Some(point) = self.find(&dir, &source.git_ref).await
@@ -209,8 +209,8 @@ impl Mirrors {
         Ok(dir)
     }
 
-    async fn fetch_source(&self, dir: &Path, source: &Source, trust: Trust) -> Result<Point, Error> {
-        let point = |commit| Point { git_ref: source.git_ref.clone(), commit };
+    async fn fetch_source(&self, dir: &Path, source: &Source, trust: Trust) -> Result<ResolvedRef, Error> {
+        let point = |commit| ResolvedRef { git_ref: source.git_ref.clone(), commit };
         self.fetch(dir, &source.url, &source.git_ref, &source.commit, trust).await?;
         let found = match (source.commit.as_str(), source.git_ref.as_str()) {
             ("", "") => self.find(dir, &self.default_branch(source.repo).await?).await,
@@ -321,7 +321,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// The mirrors cannot be listed, or one of them cannot be removed.
-    pub async fn forget(&self, used: impl Fn(RepoId) -> bool) -> io::Result<Vec<RepoId>> {
+    pub async fn remove_unused(&self, used: impl Fn(RepoId) -> bool) -> io::Result<Vec<RepoId>> {
         let mut entries = match tokio::fs::read_dir(&self.root).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,

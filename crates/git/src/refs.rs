@@ -6,7 +6,7 @@ use domain::RepoId;
 use egress::Trust;
 
 use super::git::Git;
-use super::{Error, Mirrors, Point, Source};
+use super::{Error, Mirrors, ResolvedRef, Source};
 
 impl Mirrors {
     /// Like [`Mirrors::ensure`], but the commit must be reachable from the source's full ref now. Someone who
@@ -15,7 +15,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// As [`Mirrors::ensure`]. [`Error::NoSuchCommit`] if the ref does not lead to the commit.
-    pub async fn ensure_on_ref(&self, source: &Source) -> Result<Point, Error> {
+    pub async fn ensure_on_ref(&self, source: &Source) -> Result<ResolvedRef, Error> {
         let point = self.ensure(source).await?;
         let dir = self.dir(source.repo);
         if self.is_on_ref(&dir, &source.git_ref, &point.commit).await {
@@ -39,7 +39,7 @@ impl Mirrors {
 
     /// Whether a branch or tag includes a commit that the mirror has. If so, everyone who may read the
     /// repository may see the commit.
-    pub async fn is_seen(&self, source: &Source, commit: &str) -> Result<bool, Error> {
+    pub async fn is_on_branch_or_tag(&self, source: &Source, commit: &str) -> Result<bool, Error> {
         let dir = self.dir(source.repo);
         if self.is_reachable(&dir, commit).await? {
             return Ok(true);
@@ -62,7 +62,7 @@ impl Mirrors {
     }
 
     /// Finds a full ref, or a branch or tag of this name.
-    pub(super) async fn find(&self, dir: &Path, name: &str) -> Option<Point> {
+    pub(super) async fn find(&self, dir: &Path, name: &str) -> Option<ResolvedRef> {
         let full = if name.starts_with("refs/") {
             vec![name.to_owned()]
         } else {
@@ -72,7 +72,7 @@ impl Mirrors {
             if let Some(commit) = self.resolve(dir, &git_ref).await
                 && self.is_ref(dir, &git_ref).await
             {
-                return Some(Point { git_ref, commit });
+                return Some(ResolvedRef { git_ref, commit });
             }
         }
         None

@@ -115,7 +115,7 @@ impl Submodules {
     ) -> Result<(CloneUrl, PathBuf), String> {
         let address = |root: &CloneUrl, scope: &[String]| {
             let url = submodule.address(superproject.unwrap_or(root), root, scope)?;
-            let trust = if url.is_beside(root) { Trust::Registered } else { Trust::Others };
+            let trust = if url.has_same_origin(root) { Trust::Registered } else { Trust::Others };
             Ok::<_, String>((url, trust))
         };
         let stored = address(&self.url, &self.credential_scope)?;
@@ -141,7 +141,7 @@ impl Submodules {
 /// The hint for an error if `url` was fetched without the credentials of `root` because it is not in `scope`.
 pub(super) fn unlisted_hint(url: &CloneUrl, root: &CloneUrl, scope: &[String]) -> String {
     let has_credentials = *root.credentials() != Credentials::Nobody;
-    if scope.is_empty() || !has_credentials || !url.is_beside(root) || url.matches_any(scope) {
+    if scope.is_empty() || !has_credentials || !url.has_same_origin(root) || url.matches_any(scope) {
         return String::new();
     }
     let name = url.repository();

@@ -95,7 +95,7 @@ impl Submodule {
             return Err(refused("it has a password in it; remove the password".to_owned()));
         }
         let url = url.with_scheme_of(root);
-        let gets_credentials = url.is_beside(root) && url.matches_any(scope);
+        let gets_credentials = url.has_same_origin(root) && url.matches_any(scope);
         Ok(if gets_credentials { url.with_credentials_of(root) } else { url.without_credentials() })
     }
 }
@@ -183,7 +183,7 @@ mod tests {
             ("https://other/o/lib", false),
         ] {
             let found = one("n", "p", url).address(&root, &root, &listed)?;
-            assert_eq!(found.written_token().is_some(), gets_token, "{url}");
+            assert_eq!(found.embedded_token().is_some(), gets_token, "{url}");
         }
         for (of, url, wanted) in [
             ("https://h/o/r.git", "../x.git", "https://h/o/x.git"),
@@ -198,11 +198,11 @@ mod tests {
         ] {
             let found = one("n", "p", url).address(&parse(of)?, &root, &all)?;
             assert_eq!(found.redacted(), wanted, "{url} in {of}");
-            let secret = found.written_token();
+            let secret = found.embedded_token();
             let beside = wanted.starts_with("https://h/");
             assert_eq!(secret.as_deref(), beside.then_some("x-access-token:t0k"), "{url} in {of}");
             let strangers = one("n", "p", url).address(&parse(of)?, &root, &[])?;
-            assert_eq!(strangers.written_token(), None, "{url} in {of}");
+            assert_eq!(strangers.embedded_token(), None, "{url} in {of}");
         }
         for url in [
             "../../../x",

@@ -65,9 +65,13 @@ async fn a_ref_leads_to_the_commit_that_it_names_now() -> Result {
         (first.as_str(), &first),
     ] {
         assert_eq!(node.mirrors.resolve_action(&action, git_ref).await?, *wanted, "{git_ref}");
-        assert_eq!(node.mirrors.bring_other(&action, git_ref, false).await?.1.commit, *wanted, "{git_ref}");
+        assert_eq!(
+            node.mirrors.fetch_other_repository(&action, git_ref, false).await?.1.commit,
+            *wanted,
+            "{git_ref}"
+        );
     }
-    let (mirror, point) = node.mirrors.bring_other(&action, "", false).await?;
+    let (mirror, point) = node.mirrors.fetch_other_repository(&action, "", false).await?;
     assert_eq!(point.git_ref, "refs/heads/main");
     assert_eq!((&point.commit, git(&mirror, &["cat-file", "-t", &point.commit])?.trim()), (&third, "commit"));
     // Both tags move, and a branch gets the name of one.
@@ -312,10 +316,10 @@ async fn mirrors_of_unused_actions_are_removed() -> Result {
     // Use keeps the mirror, although its repository is not one of the cluster's.
     age()?;
     node.mirrors.read_action_file(&action, &commit, "action.yml").await?;
-    assert_eq!(node.mirrors.forget(|_| false).await?, [RepoId(7)]);
+    assert_eq!(node.mirrors.remove_unused(|_| false).await?, [RepoId(7)]);
     assert!(mirror.exists());
     age()?;
-    assert_eq!(node.mirrors.forget(|_| true).await?, []);
+    assert_eq!(node.mirrors.remove_unused(|_| true).await?, []);
     assert!(!mirror.exists());
     // It is created again when it is needed.
     assert_eq!(node.mirrors.resolve_action(&action, "main").await?, commit);

@@ -214,13 +214,13 @@ async fn submodule_mirrors_are_removed_when_unused_or_with_their_superproject() 
     node.checkout(&url, &wanted, |wanted| wanted.submodules = submodules).await?;
     let mirrors = node.dir.path().join(format!("mirrors/{REPO}.submodules"));
     let there = || fs::read_dir(&mirrors).map_or(0, Iterator::count);
-    assert_eq!((node.mirrors.forget(|_| true).await?, there()), (vec![], 1));
+    assert_eq!((node.mirrors.remove_unused(|_| true).await?, there()), (vec![], 1));
     // Pretend that the mirror has not been used for a long time.
     let mirror = fs::read_dir(&mirrors)?.next().ok_or("no mirror")??.path();
     let long_ago = std::time::SystemTime::now() - Duration::from_secs(15 * 24 * 3600);
     fs::File::open(mirror.join("HEAD"))?.set_modified(long_ago)?;
-    assert_eq!((node.mirrors.forget(|_| true).await?, there()), (vec![], 0));
-    assert_eq!(node.mirrors.forget(|_| false).await?, [REPO]);
+    assert_eq!((node.mirrors.remove_unused(|_| true).await?, there()), (vec![], 0));
+    assert_eq!(node.mirrors.remove_unused(|_| false).await?, [REPO]);
     assert!(!mirrors.exists());
     Ok(())
 }
@@ -264,7 +264,7 @@ async fn large_files_are_fetched_with_the_repositorys_token_and_verified() -> Re
         assert_eq!(node.read("plain.bin").as_deref(), Some("it stands for itself"));
         assert!(node.read("pointer.txt").is_some_and(|text| text.starts_with("version ")));
     }
-    assert_eq!(node.mirrors.forget(|_| true).await?, []);
+    assert_eq!(node.mirrors.remove_unused(|_| true).await?, []);
     assert!(fs::read_dir(&store)?.all(|entry| entry.is_ok_and(|entry| entry.path().is_dir())));
     // In an image without git-lfs, `git status` works and shows the large files as changed.
     let found = Command::new("sh").args(["-c", "command -v git"]).output()?.stdout;
@@ -366,10 +366,14 @@ async fn unused_large_files_are_removed() -> Result {
         for fetched in [1, 0] {
             let said = node.checkout(&url, &first, large).await?;
             assert_eq!(said, [format!("large files: 1, 13 B; fetched now: {fetched}")]);
-            assert_eq!((node.mirrors.forget(|_| true).await?, kept.exists()), (vec![], true), "just used");
+            assert_eq!(
+                (node.mirrors.remove_unused(|_| true).await?, kept.exists()),
+                (vec![], true),
+                "just used"
+            );
             fs::File::open(&kept)?.set_modified(long_ago)?;
         }
-        assert_eq!((node.mirrors.forget(|_| true).await?, kept.exists()), (vec![], false));
+        assert_eq!((node.mirrors.remove_unused(|_| true).await?, kept.exists()), (vec![], false));
     }
     Ok(())
 }

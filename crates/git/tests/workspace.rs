@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use domain::RepoId;
 use fixtures::{GitServer, PrivateGit, Result, git};
-use git::{Checkout, CloneUrl, Error, MAX_CHANGED_PATHS, Mirrors, Point, Source, checkout};
+use git::{Checkout, CloneUrl, Error, MAX_CHANGED_PATHS, Mirrors, ResolvedRef, Source, checkout};
 
 fn mirrors(dir: &Path) -> Mirrors {
     Mirrors::new(dir.join("mirrors"), Duration::from_secs(60))
@@ -71,7 +71,7 @@ async fn commit_is_fetched_incrementally_and_its_workflows_are_read() -> Result 
     // A short name finds a tag, and then a branch of the same name, which takes precedence.
     git(&server.repo(), &["tag", "stable", &first])?;
     let stable =
-        |git_ref: &str, commit: &str| Point { git_ref: git_ref.to_owned(), commit: commit.to_owned() };
+        |git_ref: &str, commit: &str| ResolvedRef { git_ref: git_ref.to_owned(), commit: commit.to_owned() };
     let found = mirrors.ensure(&source(&server, "stable", "")?).await?;
     assert_eq!(found, stable("refs/tags/stable", &first));
     git(&server.repo(), &["branch", "stable", &second])?;
@@ -87,12 +87,12 @@ async fn mirrors_of_removed_repositories_are_removed() -> Result {
     let server = GitServer::start("on: push\n")?;
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
-    assert_eq!(mirrors.forget(|_| false).await?, [], "there are none yet");
+    assert_eq!(mirrors.remove_unused(|_| false).await?, [], "there are none yet");
     let other = Source { repo: RepoId(8), ..source(&server, "main", "")? };
     mirrors.ensure(&source(&server, "main", "")?).await?;
     mirrors.ensure(&other).await?;
     fs::create_dir(dir.path().join("mirrors/lost+found"))?;
-    assert_eq!(mirrors.forget(|repo| repo == RepoId(7)).await?, [RepoId(8)]);
+    assert_eq!(mirrors.remove_unused(|repo| repo == RepoId(7)).await?, [RepoId(8)]);
     assert!(mirrors.dir(RepoId(7)).join("HEAD").exists() && !mirrors.dir(RepoId(8)).exists());
     // The mirror is created again when it is needed.
     mirrors.ensure(&other).await?;
@@ -415,7 +415,7 @@ async fn checkout_without_shared_objects_has_only_its_own_commits() -> Result {
     checkout(Checkout { objects_seen_at: None, ..wanted(&mirrors, root, &commit, "", 1) }).await?;
     assert!(sees(&commit) && !sees(&private));
     assert_eq!(git(&root.join("workspace"), &["status", "--porcelain"])?, "");
-    assert!(mirrors.is_seen(&source(&server, "refs/heads/main", "")?, &commit).await?);
+    assert!(mirrors.is_on_branch_or_tag(&source(&server, "refs/heads/main", "")?, &commit).await?);
     git(&server.repo(), &["update-ref", "refs/strange/1", &private])?;
     git(&server.repo(), &["branch", "-q", "-D", "moved"]).or_else(|_| {
         git(&server.repo(), &["checkout", "-q", "main"])?;
@@ -424,7 +424,7 @@ async fn checkout_without_shared_objects_has_only_its_own_commits() -> Result {
     let later = server.commit("more", "")?;
     mirrors.ensure(&source(&server, "refs/heads/main", &later)?).await?;
     let main = source(&server, "refs/heads/main", "")?;
-    assert!(!mirrors.is_seen(&main, &private).await?, "the commit is on no branch any more");
+    assert!(!mirrors.is_on_branch_or_tag(&main, &private).await?, "the commit is on no branch any more");
     assert!(
         mirrors.contains(RepoId(7), &later, &commit).await
             && !mirrors.contains(RepoId(7), &commit, &later).await

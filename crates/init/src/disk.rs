@@ -9,7 +9,7 @@ pub const FAILED: i32 = 74;
 const EIO: i32 = 5;
 
 #[must_use]
-pub fn is_to_blame(error: &io::Error) -> bool {
+pub fn is_disk_failure(error: &io::Error) -> bool {
     let full = matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::ReadOnlyFilesystem

@@ -28,7 +28,7 @@ pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Resu
     let lease = Lease::open(control)?.ok_or_else(|| missing("there is no permit"))?;
     let program = argv.next().ok_or_else(|| missing("no command was given"))?;
     if lease.left().is_none_or(|left| left.is_zero()) {
-        return Ok(permit::TOO_LATE);
+        return Ok(permit::EXPIRED_BEFORE_START_EXIT_CODE);
     }
     if let Err(refused) = forward::forward_to_node(control) {
         eprintln!("troupe-init: {refused}");
@@ -48,7 +48,7 @@ pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Resu
         let left = lease.left().unwrap_or(PERMIT_CHECK_INTERVAL);
         if left.is_zero() {
             sys::signal_group(group, sys::KILL);
-            return Ok(permit::RAN_OUT);
+            return Ok(permit::EXPIRED_EXIT_CODE);
         }
         match end.recv_timeout(left.min(PERMIT_CHECK_INTERVAL)) {
             Ok(status) => {

@@ -49,12 +49,12 @@ impl Lease {
 
 /// Ends the job when its permit expires. If it has already expired, ends the job before it starts.
 pub fn watch(shared: Arc<SharedState>) {
-    if let Some(left) = remaining_or_exit(&shared, permit::TOO_LATE) {
+    if let Some(left) = remaining_or_exit(&shared, permit::EXPIRED_BEFORE_START_EXIT_CODE) {
         thread::spawn(move || {
             let mut left = left;
             loop {
                 thread::park_timeout(left.min(PERMIT_CHECK_INTERVAL));
-                match remaining_or_exit(&shared, permit::RAN_OUT) {
+                match remaining_or_exit(&shared, permit::EXPIRED_EXIT_CODE) {
                     Some(still) => left = still,
                     None => return,
                 }

@@ -74,7 +74,7 @@ fn main() -> ExitCode {
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("troupe-init: cannot carry out the orders in {}: {error}", control.display());
-            ExitCode::from(if disk::is_to_blame(&error) { disk::FAILED as u8 } else { 2 })
+            ExitCode::from(if disk::is_disk_failure(&error) { disk::FAILED as u8 } else { 2 })
         }
     }
 }

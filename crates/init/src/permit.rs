@@ -8,10 +8,10 @@
 pub const FILE: &str = "permit";
 pub const BYTES: usize = 24;
 /// Exit code of the init when the permit expired: the node is gone or has lost its lease.
-pub const RAN_OUT: i32 = 75;
+pub const EXPIRED_EXIT_CODE: i32 = 75;
 /// Exit code of the init when the permit had expired before the first step, so that nothing of the job has
 /// run.
-pub const TOO_LATE: i32 = 76;
+pub const EXPIRED_BEFORE_START_EXIT_CODE: i32 = 76;
 
 const CHECK: u64 = 0x7472_6f75_7065_0001;
 

@@ -48,14 +48,17 @@ fn guard_needs_a_permit_and_ends_when_it_expires() {
     let touch = ["touch", marker.to_str().unwrap()];
     assert_eq!(guard(dir.path(), &touch).wait().unwrap().code(), Some(2));
     permit(dir.path(), 1);
-    assert_eq!(guard(dir.path(), &touch).wait().unwrap().code(), Some(permit::TOO_LATE));
+    assert_eq!(
+        guard(dir.path(), &touch).wait().unwrap().code(),
+        Some(permit::EXPIRED_BEFORE_START_EXIT_CODE)
+    );
     assert!(!marker.exists());
     permit(dir.path(), u64::MAX);
     let mut child = guard(dir.path(), &["sh", "-c", "echo runs; exec sleep 600"]);
     assert_eq!(first_line(&mut child), "runs\n");
     assert!(child.try_wait().unwrap().is_none());
     permit(dir.path(), 1);
-    assert_eq!(child.wait().unwrap().code(), Some(permit::RAN_OUT));
+    assert_eq!(child.wait().unwrap().code(), Some(permit::EXPIRED_EXIT_CODE));
 }
 
 #[test]

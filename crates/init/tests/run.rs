@@ -327,7 +327,7 @@ fn a_job_whose_permit_runs_out_ends_by_itself_and_not_before() {
     // Renew the permit before it expires.
     let renewed = until_ms + 1500;
     bench.permit(Permit { until_ms: renewed, paused_ms: 0 });
-    assert_eq!(child.wait().unwrap().code(), Some(permit::RAN_OUT));
+    assert_eq!(child.wait().unwrap().code(), Some(permit::EXPIRED_EXIT_CODE));
     assert!(now() >= renewed, "it ended before its permit");
     assert!(outcomes(&bench.frames()).is_empty(), "nothing more is written");
 }
@@ -336,7 +336,7 @@ fn a_job_whose_permit_runs_out_ends_by_itself_and_not_before() {
 fn a_job_without_a_permit_left_does_not_begin() {
     let (bench, mut child) =
         Bench::start_permitted(sh("sleep 1000"), 0, Permit { until_ms: 1, paused_ms: 0 });
-    assert_eq!(child.wait().unwrap().code(), Some(permit::TOO_LATE));
+    assert_eq!(child.wait().unwrap().code(), Some(permit::EXPIRED_BEFORE_START_EXIT_CODE));
     assert!(outcomes(&bench.frames()).is_empty());
 }
 

@@ -76,7 +76,7 @@ fn join(job: &Job, upload: &Upload, list: &str, limit: Limit) -> Result<(), Erro
             .ok_or_else(|| Error::Invalid(format!("block {id:?} was not uploaded")))?;
         limit.check(size)?;
     }
-    job.blobs().check_room(size)?;
+    job.blobs().check_free_space(size)?;
     let mut whole = NamedTempFile::new_in(&job.directory)?;
     block_ids(list).try_for_each(|id| upload.copy(&block_name(id), whole.as_file_mut()))?;
     whole.persist(upload.path(COMPLETE_PART)).map_err(io::Error::from)?;

@@ -71,7 +71,7 @@ async fn find_best_match(
     others: &str,
     version: &str,
 ) -> Result<Option<CacheEntry>, Error> {
-    let keys = key::all(first, others)?;
+    let keys = key::parse_keys(first, others)?;
     let found = job.caches.find(&job.state(), hash_version(version), &keys).map(|(entry, _)| entry.clone());
     if let Some(entry) = &found {
         job.mark_used(entry).await;

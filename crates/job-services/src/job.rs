@@ -50,11 +50,11 @@ impl Job {
 
     pub(crate) async fn check_room(&self, size: u64) -> Result<(), Error> {
         let blobs = self.blobs();
-        Ok(blocking(move || blobs.check_room(size)).await?)
+        Ok(blocking(move || blobs.check_free_space(size)).await?)
     }
 
     pub(crate) fn check_upgraded(&self) -> Result<(), Error> {
-        if self.state().keeps_copies() { Ok(()) } else { Err(Error::Upgrading) }
+        if self.state().replicates_blobs() { Ok(()) } else { Err(Error::Upgrading) }
     }
 
     pub(crate) fn check_may_save(&self) -> Result<(), Error> {

@@ -79,9 +79,10 @@ impl Request {
     pub(crate) async fn file(&mut self, job: &Job, limit: Limit) -> Result<(NamedTempFile, u64), Error> {
         let (announced, directory, blobs) = (self.announced(), job.directory.clone(), job.blobs());
         limit.check(announced)?;
-        let mut file =
-            blocking(move || blobs.check_room(announced).and_then(|()| NamedTempFile::new_in(directory)))
-                .await?;
+        let mut file = blocking(move || {
+            blobs.check_free_space(announced).and_then(|()| NamedTempFile::new_in(directory))
+        })
+        .await?;
         let (mut size, mut pending) = (0, Vec::new());
         while let Some(piece) = self.piece().await? {
             size += piece.len() as u64;
@@ -109,7 +110,7 @@ impl Request {
 async fn append(job: &Job, file: NamedTempFile, bytes: Vec<u8>) -> io::Result<NamedTempFile> {
     let blobs = job.blobs();
     blocking(move || {
-        blobs.check_room(bytes.len() as u64)?;
+        blobs.check_free_space(bytes.len() as u64)?;
         file.as_file().write_all(&bytes)?;
         Ok(file)
     })

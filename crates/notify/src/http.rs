@@ -23,7 +23,7 @@ impl Resolve for EgressResolver {
     }
 }
 
-/// `timeout` is the time limit for each request. Call [`check_literal`] before each one.
+/// `timeout` is the time limit for each request. Call [`check_ip_literal`] before each one.
 ///
 /// # Errors
 /// The certificates of this machine cannot be read.
@@ -40,7 +40,7 @@ pub fn client(timeout: Duration) -> Result<Client, reqwest::Error> {
 }
 
 /// Checks an IP address in a URL. The client does not resolve it, and so does not check it.
-pub async fn check_literal(url: &str) -> Result<(), Refused> {
+pub async fn check_ip_literal(url: &str) -> Result<(), Refused> {
     let host = Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned));
     match host.filter(|host| host.starts_with('[') || host.parse::<std::net::IpAddr>().is_ok()) {
         Some(host) => resolve(&host, 0, Trust::Registered).await.map(drop),
@@ -49,7 +49,7 @@ pub async fn check_literal(url: &str) -> Result<(), Refused> {
 }
 
 /// The start of the body. What arrived before an error is good enough.
-pub async fn beginning(mut answer: Response, max_bytes: usize) -> Vec<u8> {
+pub async fn read_body_prefix(mut answer: Response, max_bytes: usize) -> Vec<u8> {
     let mut body = Vec::new();
     while let Ok(Some(chunk)) = answer.chunk().await {
         let room = max_bytes - body.len();
@@ -63,7 +63,7 @@ pub async fn beginning(mut answer: Response, max_bytes: usize) -> Vec<u8> {
 
 /// The innermost cause, without the URL. The messages around it only say that a request failed.
 #[must_use]
-pub fn innermost(error: &reqwest::Error) -> String {
+pub fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {
         cause = source;

@@ -8,8 +8,8 @@ mod webhook;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::{Notification, NotificationId, Sealed, Target};
-use secrets::{Purpose, RULES, Vault};
+use domain::{Notification, NotificationId, NotificationTarget, Sealed};
+use secrets::{NOTIFICATION_RULES_SCOPE, Purpose, Vault};
 
 pub use mail::{MailSettings, Mailer};
 use message::Message;
@@ -47,7 +47,7 @@ impl Failure {
 }
 
 /// The mail addresses that already have a message, so that a retry skips them.
-pub type Reached = BTreeSet<String>;
+pub type DeliveredAddresses = BTreeSet<String>;
 
 /// What a node needs to tell other servers about runs.
 #[derive(Debug, Clone)]
@@ -57,7 +57,7 @@ pub struct Settings {
     pub vault: Vault,
     pub mailer: Option<Mailer>,
     /// Time limit for one request or mail.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 impl Default for Settings {
@@ -66,7 +66,7 @@ impl Default for Settings {
             base_url: "http://127.0.0.1:7070".to_owned(),
             vault: Vault::default(),
             mailer: None,
-            patience: Duration::from_secs(15),
+            timeout: Duration::from_secs(15),
         }
     }
 }
@@ -76,17 +76,19 @@ const NO_MAILER: &str = "this node has no mail server; set mail.url and mail.fro
 impl Settings {
     /// Replaces this node's public URL by the cluster's, if that has one.
     #[must_use]
-    pub fn in_force(&self, state: &domain::ClusterState) -> Self {
-        let agreed = state.agreed(&domain::settings::PUBLIC_URL).filter(|url| !url.is_empty());
+    pub fn with_cluster_settings(&self, state: &domain::ClusterState) -> Self {
+        let agreed = state.agreed_setting(&domain::settings::PUBLIC_URL).filter(|url| !url.is_empty());
         Self { base_url: agreed.unwrap_or_else(|| self.base_url.clone()), ..self.clone() }
     }
 
     /// Checks the URL and secret of a webhook, and seals them for the rule with this name.
-    pub fn webhook_target(&self, rule: &str, url: &str, secret: &str) -> Result<Target, Error> {
+    pub fn webhook_target(&self, rule: &str, url: &str, secret: &str) -> Result<NotificationTarget, Error> {
         let (url, secret) = (webhook::parse_url(url)?, secret.trim());
         webhook::parse_signing_key(secret)?;
-        let seal = |purpose, text| self.vault.seal(RULES, purpose, text).map(|bytes| Sealed(bytes.into()));
-        Ok(Target::Webhook {
+        let seal = |purpose, text| {
+            self.vault.seal(NOTIFICATION_RULES_SCOPE, purpose, text).map(|bytes| Sealed(bytes.into()))
+        };
+        Ok(NotificationTarget::Webhook {
             server: url.origin().ascii_serialization(),
             url: seal(Purpose::RuleUrl(rule), url.as_str())?,
             secret: seal(Purpose::RuleSecret(rule), secret)?,
@@ -94,46 +96,54 @@ impl Settings {
     }
 
     /// Checks mail addresses, with or without names, and keeps each bare address once.
-    pub fn mail_target(&self, addresses: &[String]) -> Result<Target, Error> {
+    pub fn mail_target(&self, addresses: &[String]) -> Result<NotificationTarget, Error> {
         let bare = addresses.iter().map(|text| Ok(mail::parse_mailbox("mail", text)?.email.to_string()));
         let to = bare.collect::<Result<BTreeSet<_>, Error>>()?.into_iter().collect();
-        self.mailer.as_ref().map(|_| Target::Mail { to }).ok_or_else(|| invalid("mail", NO_MAILER))
+        self.mailer
+            .as_ref()
+            .map(|_| NotificationTarget::Mail { to })
+            .ok_or_else(|| invalid("mail", NO_MAILER))
     }
 
     /// Tries once to send the message about a run.
     pub async fn send(
         &self,
         (id, notification): (&NotificationId, &Notification),
-        target: &Target,
-        reached: &mut Reached,
+        target: &NotificationTarget,
+        reached: &mut DeliveredAddresses,
     ) -> Result<(), Failure> {
         self.deliver(&Message::for_run(id, notification, &self.base_url), target, reached).await
     }
 
     /// Tries once to send a test message.
-    pub async fn send_test(&self, rule: &str, target: &Target) -> Result<(), Failure> {
+    pub async fn send_test(&self, rule: &str, target: &NotificationTarget) -> Result<(), Failure> {
         let message = Message::test(rule, chrono::Utc::now(), rand::random(), &self.base_url);
-        self.deliver(&message, target, &mut Reached::new()).await
+        self.deliver(&message, target, &mut DeliveredAddresses::new()).await
     }
 
     async fn deliver(
         &self,
         message: &Message,
-        target: &Target,
-        reached: &mut Reached,
+        target: &NotificationTarget,
+        reached: &mut DeliveredAddresses,
     ) -> Result<(), Failure> {
         match target {
-            Target::Webhook { url, secret, .. } => {
+            NotificationTarget::Webhook { url, secret, .. } => {
                 let closed =
                     |why| Failure::temporary(format!("cannot open the rule's URL and secret: {why}"));
-                let url = self.vault.open(RULES, Purpose::RuleUrl(&message.rule), &url.0).map_err(closed)?;
-                let secret =
-                    self.vault.open(RULES, Purpose::RuleSecret(&message.rule), &secret.0).map_err(closed)?;
-                webhook::send(message, &url, &secret, self.patience).await
+                let url = self
+                    .vault
+                    .open(NOTIFICATION_RULES_SCOPE, Purpose::RuleUrl(&message.rule), &url.0)
+                    .map_err(closed)?;
+                let secret = self
+                    .vault
+                    .open(NOTIFICATION_RULES_SCOPE, Purpose::RuleSecret(&message.rule), &secret.0)
+                    .map_err(closed)?;
+                webhook::send(message, &url, &secret, self.timeout).await
             }
-            Target::Mail { to } => {
+            NotificationTarget::Mail { to } => {
                 let mailer = self.mailer.as_ref().ok_or_else(|| Failure::temporary(NO_MAILER))?;
-                Box::pin(mailer.send(message, to, reached, self.patience)).await
+                Box::pin(mailer.send(message, to, reached, self.timeout)).await
             }
         }
     }

@@ -12,7 +12,7 @@ use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
 use reqwest::Url;
 
 use crate::message::Message;
-use crate::{Error, Failure, Reached, invalid};
+use crate::{DeliveredAddresses, Error, Failure, invalid};
 
 const MAX_MAILBOX_BYTES: usize = 320;
 
@@ -135,7 +135,7 @@ impl Mailer {
         &self,
         message: &Message,
         to: &[String],
-        reached: &mut Reached,
+        reached: &mut DeliveredAddresses,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let mailer = self.clone();

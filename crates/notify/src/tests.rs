@@ -21,7 +21,7 @@ fn settings(mail: Option<MailSettings>) -> Result<Settings> {
         base_url: "https://ci.example.com".to_owned(),
         vault: Vault::read(file(&"ab".repeat(32))?.path())?,
         mailer: mail.as_ref().map(Mailer::new).transpose()?,
-        patience: Duration::from_secs(60),
+        timeout: Duration::from_secs(60),
     })
 }
 
@@ -30,7 +30,11 @@ fn mail_at(url: &str) -> MailSettings {
 }
 
 /// Sends the message about a failed run. Returns the failure, if there is one.
-async fn send(settings: &Settings, target: &Target, reached: &mut Reached) -> Result<Option<Failure>> {
+async fn send(
+    settings: &Settings,
+    target: &NotificationTarget,
+    reached: &mut DeliveredAddresses,
+) -> Result<Option<Failure>> {
     let run = Notification {
         at: Timestamp(1_500),
         outcome: Outcome::Failed,
@@ -70,11 +74,11 @@ async fn webhook_is_signed_and_the_same_for_each_try() -> Result {
     for (body_text, wait) in
         [("404: about /hooks/***", Some(0)), ("not followed", Some(0)), ("429", Some(3000)), ("410", None)]
     {
-        let failure = send(&settings, &target, &mut Reached::new()).await?.ok_or(body_text)?;
+        let failure = send(&settings, &target, &mut DeliveredAddresses::new()).await?.ok_or(body_text)?;
         assert!(failure.why.contains(body_text), "{failure}");
         assert_eq!(failure.retry_after, wait.map(Duration::from_secs));
     }
-    assert_eq!(send(&settings, &target, &mut Reached::new()).await?, None);
+    assert_eq!(send(&settings, &target, &mut DeliveredAddresses::new()).await?, None);
     let all = server.received(5)?;
     for one in &all {
         assert_eq!((&one.id, &one.body, one.id.contains('.')), (&all[0].id, &all[0].body, false));
@@ -101,7 +105,7 @@ async fn silent_receivers_time_out() -> Result {
     let silent = std::net::TcpListener::bind("127.0.0.1:0")?;
     let address = silent.local_addr()?;
     let mut settings = settings(Some(mail_at(&format!("smtp://{address}"))))?;
-    settings.patience = Duration::from_millis(50);
+    settings.timeout = Duration::from_millis(50);
     let webhook = settings.webhook_target("r", &format!("http://{address}"), &new_secret())?;
     for target in [webhook, settings.mail_target(&["a@example.com".to_owned()])?] {
         let failure = settings.send_test("r", &target).await.err().ok_or("sent")?;
@@ -116,7 +120,7 @@ async fn mail_reaches_each_good_address_once() -> Result {
     let (user, password_file) = ("ci".to_owned(), password.path().to_owned());
     let settings = settings(Some(MailSettings { user, password_file, ..mail_at(&server.url()) }))?;
     let all = ["busy@example.com", "unknown@example.com", " Zoë <zoe@example.com>"].map(str::to_owned);
-    let mut reached = Reached::new();
+    let mut reached = DeliveredAddresses::new();
     for (to, is_retried) in [(&all[1..2], true), (&all[..], true), (&all[1..], false)] {
         let failure = send(&settings, &settings.mail_target(to)?, &mut reached).await?.ok_or("sent")?;
         assert!(failure.why.contains("unknown@example.com: permanent error (550)"), "{failure}");

@@ -52,9 +52,9 @@ pub(crate) async fn send(
     timeout: Duration,
 ) -> Result<(), Failure> {
     let key = parse_signing_key(secret).map_err(Failure::temporary)?;
-    http::check_literal(url).await.map_err(Failure::temporary)?;
+    http::check_ip_literal(url).await.map_err(Failure::temporary)?;
     let unsent = |error: reqwest::Error| {
-        Failure::temporary(format!("failed to post the webhook: {}", http::innermost(&error.without_url())))
+        Failure::temporary(format!("failed to post the webhook: {}", http::root_cause(&error.without_url())))
     };
     // This reads the machine's certificates.
     let client = tokio::task::spawn_blocking(move || http::client(timeout));
@@ -81,7 +81,9 @@ async fn failure_from_response(answer: Response, url: &str, secret: &str) -> Fai
     let retry_after = (status != StatusCode::GONE).then(|| asked.unwrap_or_default().min(MAX_RETRY_AFTER));
     let mut body_text = match status.is_redirection() {
         true => "redirects are not followed; put the final URL into the rule".to_owned(),
-        false => String::from_utf8_lossy(&http::beginning(answer, MAX_RESPONSE_BYTES).await).into_owned(),
+        false => {
+            String::from_utf8_lossy(&http::read_body_prefix(answer, MAX_RESPONSE_BYTES).await).into_owned()
+        }
     };
     // Error pages often repeat the path.
     let parts = url.split(['/', '?', '&', '=', ':', '@']).filter(|part| part.len() >= MIN_TOKEN_BYTES);

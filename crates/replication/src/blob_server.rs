@@ -9,24 +9,24 @@ use futures::{FutureExt, StreamExt};
 use storage::blobs::{ByteStream, Source, blocking};
 
 use crate::ClusterStorage;
-use crate::bulk::{COPIED, FetchError, Shelf, Wanted};
+use crate::bulk::{BulkRequest, BulkService, COPIED, FetchError};
 
 /// A node accepts a copy only if this multiple of the reserve stays free above the reserve, where it stops taking
 /// work.
 const HEADROOM: u64 = 3;
 
-impl Shelf for ClusterStorage {
-    fn serve(&self, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+impl BulkService for ClusterStorage {
+    fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         async move {
             let served = match wanted {
-                Wanted::Log(request) => self.serve_log(request).await,
-                Wanted::Whole { digest } => self.serve_whole(digest).await,
-                Wanted::Range { blob, start, end } => self.read_local(blob, start..end).await,
-                Wanted::Copy { blob, from } => self.take_copy(blob, from).await,
+                BulkRequest::Log(request) => self.serve_log(request).await,
+                BulkRequest::Whole { digest } => self.serve_whole(digest).await,
+                BulkRequest::Range { blob, start, end } => self.read_local(blob, start..end).await,
+                BulkRequest::Copy { blob, from } => self.take_copy(blob, from).await,
             };
             served.map_err(|error| match error.kind() {
-                io::ErrorKind::NotFound => FetchError::NotThere,
-                io::ErrorKind::StorageFull => FetchError::NoRoom,
+                io::ErrorKind::NotFound => FetchError::NotFound,
+                io::ErrorKind::StorageFull => FetchError::DiskFull,
                 _ => FetchError::Broken(error.to_string()),
             })
         }
@@ -44,7 +44,7 @@ impl ClusterStorage {
     async fn take_copy(&self, blob: Blob, from: NodeId) -> io::Result<ByteStream> {
         let (blobs, storage) = (self.parts.blobs.clone(), self.clone());
         blocking(move || {
-            blobs.check_room(blobs.reserve().saturating_mul(HEADROOM).saturating_add(blob.size))
+            blobs.check_free_space(blobs.reserve().saturating_mul(HEADROOM).saturating_add(blob.size))
         })
         .await?;
         let result = async move {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::buckets::{Bucket, Object};
 use domain::{Blob, Digest};
 use futures::{StreamExt, TryStreamExt};
-use storage::blobs::{ByteStream, Sums, blocking, damaged};
+use storage::blobs::{ByteStream, Checksums, blocking, damaged_blob_error};
 use tokio::io::AsyncReadExt;
 use tokio_util::io::StreamReader;
 
@@ -55,29 +55,29 @@ impl ClusterStorage {
         let (bucket, blobs) = (self.own_bucket().await?, self.parts.blobs.clone());
         let bytes = self.read_local(blob, 0..blob.size).await?;
         bucket.put_stream(&object_name(blob), blob.size, bytes).await?;
-        if Sums::of_small(blob).is_none() {
+        if Checksums::for_single_block(blob).is_none() {
             let sums = blocking(move || blobs.sums(blob)).await?;
             bucket.put(&(object_name(blob) + SUMS), sums.encode().into()).await?;
         }
         Ok(())
     }
 
-    async fn sums_in_bucket(&self, blob: Blob) -> io::Result<Sums> {
-        match Sums::of_small(blob) {
+    async fn sums_in_bucket(&self, blob: Blob) -> io::Result<Checksums> {
+        match Checksums::for_single_block(blob) {
             Some(sums) => Ok(sums),
-            None => Sums::decode(blob, &self.bucket()?.get(&(object_name(blob) + SUMS)).await?)
-                .ok_or_else(|| damaged(blob)),
+            None => Checksums::decode(blob, &self.bucket()?.get(&(object_name(blob) + SUMS)).await?)
+                .ok_or_else(|| damaged_blob_error(blob)),
         }
     }
 
     pub(crate) async fn read_bucket(&self, blob: Blob, range: Range<u64>) -> io::Result<ByteStream> {
         let sums = self.sums_in_bucket(blob).await?;
-        let Some(whole) = sums.blocks_of(&range).reduce(|first, last| first.start..last.end) else {
+        let Some(whole) = sums.blocks_covering(&range).reduce(|first, last| first.start..last.end) else {
             return Ok(futures::stream::empty().boxed());
         };
         let mut reader = StreamReader::new(self.bucket()?.get_range(&object_name(blob), whole).await?);
         let verified = async_stream::try_stream! {
-            for block in sums.blocks_of(&range) {
+            for block in sums.blocks_covering(&range) {
                 let length = block.end - block.start;
                 let mut bytes = Vec::with_capacity(length as usize);
                 (&mut reader).take(length).read_to_end(&mut bytes).await?;
@@ -91,7 +91,7 @@ impl ClusterStorage {
     pub(crate) async fn check_bucket(&self, blob: Blob) -> io::Result<()> {
         self.sums_in_bucket(blob).await?;
         let object = self.own_bucket().await?.head(&object_name(blob)).await?;
-        if object.size == blob.size { Ok(()) } else { Err(damaged(blob)) }
+        if object.size == blob.size { Ok(()) } else { Err(damaged_blob_error(blob)) }
     }
 
     /// Deletes the blobs in the bucket that nothing uses and that are older than `min_age`. Returns the number of

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::{AttemptReport, Blob, Command, FinishAttempt, Progress, Replicas};
+use domain::{AttemptReport, Blob, Command, FinishAttempt, Progress, ReplicaPolicy};
 use futures::{StreamExt, stream};
 use metrics::counter;
 use tokio::time::Instant;
@@ -42,8 +42,10 @@ impl ClusterStorage {
     fn output_blobs(&self, end: &AttemptReport) -> Option<BTreeSet<Blob>> {
         let state = self.parts.replica.state();
         let Progress::Finished { artifacts: files, .. } = &end.what else { return None };
-        let attempt =
-            state.attempts.get(&end.attempt).filter(|one| state.keeps_copies() && one.outcome.is_none())?;
+        let attempt = state
+            .attempts
+            .get(&end.attempt)
+            .filter(|one| state.replicates_blobs() && one.outcome.is_none())?;
         let packs = state.artifacts_of(end.attempt).flat_map(|(_, entry)| entry.pack.blobs());
         // A cache does not name its attempt, so this includes those of the repository's other jobs on this node.
         let repo = state.runs.get(&end.attempt.job.run).and_then(|run| run.repo);
@@ -65,7 +67,7 @@ impl ClusterStorage {
         loop {
             let Ok(spread) = tokio::time::timeout_at(deadline, self.spread(blob)).await else { break };
             let state = self.parts.replica.state();
-            if Replicas::new(&state, self.replicas(&state)).survive_a_loss(&spread.places) {
+            if ReplicaPolicy::new(&state, self.replicas(&state)).survives_node_loss(&spread.places) {
                 return ReplicationResult { failures: Vec::new(), ..spread };
             }
             if !spread.is_transient && !spread.failures.is_empty() {

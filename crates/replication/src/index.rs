@@ -39,7 +39,7 @@ impl ClusterStorage {
         most_bytes: u64,
     ) -> Result<(), IndexError> {
         let blob = entry.blob();
-        self.change(domain::PutCache { repo, entry, most_bytes }.into()).await?;
+        self.change(domain::PutCache { repo, entry, max_bytes: most_bytes }.into()).await?;
         self.activity.fresh.add(blob);
         Ok(())
     }

@@ -36,7 +36,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const SUSPECT_DURATION: Duration = Duration::from_secs(30);
 
 /// The stores and settings of one node's storage.
-pub struct Parts {
+pub struct StorageParts {
     pub node: NodeId,
     pub replica: SharedReplica,
     pub blobs: Blobs,
@@ -56,7 +56,7 @@ pub struct Parts {
 /// The storage of the whole cluster, as one node uses it. Clones share their state.
 #[derive(Clone)]
 pub struct ClusterStorage {
-    parts: Arc<Parts>,
+    parts: Arc<StorageParts>,
     activity: Arc<Activity>,
 }
 
@@ -110,25 +110,25 @@ impl std::fmt::Debug for ClusterStorage {
 
 impl ClusterStorage {
     #[must_use]
-    pub fn new(parts: Parts) -> Self {
+    pub fn new(parts: StorageParts) -> Self {
         Self { parts: Arc::new(parts), activity: Arc::default() }
     }
 
     #[must_use]
-    pub fn parts(&self) -> &Parts {
+    pub fn parts(&self) -> &StorageParts {
         &self.parts
     }
 
     /// How many copies each blob should have on nodes.
     #[must_use]
     pub fn replicas(&self, state: &ClusterState) -> u8 {
-        state.agreed(&settings::REPLICAS).map_or(self.parts.replicas, |agreed| agreed as u8)
+        state.agreed_setting(&settings::REPLICAS).map_or(self.parts.replicas, |agreed| agreed as u8)
     }
 
     /// How many copies must remain when this node gives up its own. None if it may give up none.
     fn replicas_to_keep(&self, state: &ClusterState) -> Option<u8> {
         let may_delete = state.may_delete_by(&settings::REPLICAS) && self.uses_agreed_bucket(state);
-        may_delete.then(|| self.parts.replicas.max(state.largest(&settings::REPLICAS) as u8))
+        may_delete.then(|| self.parts.replicas.max(state.largest_setting(&settings::REPLICAS) as u8))
     }
 
     /// Also true if neither this node nor the cluster has a bucket.
@@ -144,7 +144,7 @@ impl ClusterStorage {
 
     /// How long the end of an attempt waits for the copies of its output.
     fn copy_timeout(&self) -> Duration {
-        let agreed = self.parts.replica.state().agreed(&settings::COPY_TIMEOUT_MS);
+        let agreed = self.parts.replica.state().agreed_setting(&settings::COPY_TIMEOUT_MS);
         agreed.map_or(self.parts.copy_timeout, Duration::from_millis)
     }
 

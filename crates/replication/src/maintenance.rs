@@ -34,7 +34,7 @@ const SCRUB_MIN_BYTES: u64 = 64 * 1024;
 
 impl ClusterStorage {
     /// Does the background work for blobs until the future is dropped.
-    pub async fn keep_blobs(&self) -> Infallible {
+    pub async fn maintain_blobs(&self) -> Infallible {
         tokio::select! {
             never = self.survey_regularly() => never,
             never = self.replicate_new() => never,
@@ -76,7 +76,7 @@ impl ClusterStorage {
             let mut duties = storage.duties(&state);
             duties.unavailable.retain(|blob| storage.has_unlisted(*blob));
             duties.surplus.retain(|blob| {
-                !state.places(&blob.digest).contains(&CopyLocation::Bucket)
+                !state.copy_locations(&blob.digest).contains(&CopyLocation::Bucket)
                     || is_old(&blobs.path(&blob.digest), KEEP_UPLOADED).unwrap_or(false)
             });
             Ok((storage.health(&state), duties))
@@ -119,7 +119,7 @@ impl ClusterStorage {
         let mut digests = Vec::new();
         for blob in surplus {
             let relies_on_bucket =
-                self.parts.replica.state().places(&blob.digest).contains(&CopyLocation::Bucket);
+                self.parts.replica.state().copy_locations(&blob.digest).contains(&CopyLocation::Bucket);
             match if relies_on_bucket { self.check_bucket(*blob).await } else { Ok(()) } {
                 Ok(()) => digests.push(blob.digest),
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {
@@ -160,7 +160,7 @@ impl ClusterStorage {
 
     /// Replaces the copy on this node or in the bucket with a good one.
     async fn repair(&self, blob: Blob, place: CopyLocation) {
-        let is_listed = self.parts.replica.state().places(&blob.digest).contains(&place);
+        let is_listed = self.parts.replica.state().copy_locations(&blob.digest).contains(&place);
         if !is_listed || place == self.local_place() && self.has(blob).await {
             return;
         }

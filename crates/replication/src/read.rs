@@ -10,9 +10,9 @@ use domain::{Blob, CopyLocation, NodeId};
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use sha2::{Digest as _, Sha256};
-use storage::blobs::{ByteStream, Source, blocking, damaged};
+use storage::blobs::{ByteStream, Source, blocking, damaged_blob_error};
 
-use crate::bulk::{FetchError, Wanted};
+use crate::bulk::{BulkRequest, FetchError};
 use crate::{ClusterStorage, FAILOVER_TIMEOUT};
 
 impl Source for ClusterStorage {
@@ -61,11 +61,10 @@ impl ClusterStorage {
     /// The other places to ask for a blob, best first.
     fn remote_places(&self, blob: Blob) -> VecDeque<CopyLocation> {
         let state = self.parts.replica.state();
-        let mut places = state.places(&blob.digest).to_vec();
-        if !state.keeps_copies() {
-            let created = state
-                .files_and_caches()
-                .filter(|(created, node)| *created == blob && state.nodes.contains(node));
+        let mut places = state.copy_locations(&blob.digest).to_vec();
+        if !state.replicates_blobs() {
+            let created =
+                state.legacy_blobs().filter(|(created, node)| *created == blob && state.nodes.contains(node));
             places.extend(created.map(|(_, node)| CopyLocation::Node(node)));
         }
         if places.is_empty() {
@@ -95,7 +94,7 @@ impl ClusterStorage {
                 && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
             {
                 storage.suspect(place);
-            } else if storage.parts.replica.state().places(&blob.digest).contains(&place) {
+            } else if storage.parts.replica.state().copy_locations(&blob.digest).contains(&place) {
                 storage.activity.bad.add((blob, place));
             }
         };
@@ -110,13 +109,15 @@ impl ClusterStorage {
             CopyLocation::Node(node) if node == self.parts.node => return self.read_local(blob, range).await,
             CopyLocation::Node(node) => node,
         };
-        if self.parts.replica.state().keeps_copies() {
-            return Ok(self.ask(node, Wanted::Range { blob, start: range.start, end: range.end }).await?);
+        if self.parts.replica.state().replicates_blobs() {
+            return Ok(self
+                .ask(node, BulkRequest::Range { blob, start: range.start, end: range.end })
+                .await?);
         }
         // Nodes of the first release serve only whole blobs.
-        let (whole, mut offset) = (self.ask(node, Wanted::Whole { digest: blob.digest }).await?, 0);
+        let (whole, mut offset) = (self.ask(node, BulkRequest::Whole { digest: blob.digest }).await?, 0);
         let cut = whole.map_ok(move |piece| {
-            let part = storage::blobs::cut(&piece, offset, &range);
+            let part = storage::blobs::slice_to_range(&piece, offset, &range);
             offset += piece.len() as u64;
             part
         });
@@ -124,9 +125,9 @@ impl ClusterStorage {
     }
 
     /// Fetches from another node, and remembers if it does not answer.
-    pub(crate) async fn ask(&self, node: NodeId, wanted: Wanted) -> Result<ByteStream, FetchError> {
+    pub(crate) async fn ask(&self, node: NodeId, wanted: BulkRequest) -> Result<ByteStream, FetchError> {
         let answer = self.parts.peers.fetch(node, wanted).await;
-        if answer.as_ref().is_err_and(|error| !matches!(error, FetchError::NotThere | FetchError::NoRoom)) {
+        if answer.as_ref().is_err_and(|error| !matches!(error, FetchError::NotFound | FetchError::DiskFull)) {
             self.suspect(CopyLocation::Node(node));
         }
         answer
@@ -188,7 +189,7 @@ impl BlobReader {
             None => self.open_at(place).await?,
         };
         let fits = |piece: &Bytes| piece.len() as u64 <= self.rest.end - self.rest.start;
-        let piece = open.try_next().await?.filter(fits).ok_or_else(|| damaged(self.blob))?;
+        let piece = open.try_next().await?.filter(fits).ok_or_else(|| damaged_blob_error(self.blob))?;
         self.open = Some(open);
         Ok(piece)
     }
@@ -214,7 +215,7 @@ impl BlobReader {
             let bytes = piece.clone();
             let digest = self.digest.insert(blocking(move || Ok(digest.chain_update(bytes))).await?);
             if self.rest.is_empty() && digest.finalize_reset()[..] != self.blob.digest {
-                return Err(damaged(self.blob));
+                return Err(damaged_blob_error(self.blob));
             }
         }
         Ok(piece)

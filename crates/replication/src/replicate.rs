@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use domain::{AddCopies, Blob, CopyLocation, Digest, NodeId, Replicas};
+use domain::{AddCopies, Blob, CopyLocation, Digest, NodeId, ReplicaPolicy};
 use futures::TryStreamExt;
 use metrics::counter;
 
-use crate::bulk::{COPIED, FetchError, Wanted};
+use crate::bulk::{BulkRequest, COPIED, FetchError};
 use crate::metrics::COPIED_BYTES;
 use crate::{ClusterStorage, FAILOVER_TIMEOUT, lock};
 
@@ -45,7 +45,7 @@ impl ClusterStorage {
 
     /// While the bucket fails, nodes take the copies.
     async fn make_copies(&self, blob: Blob) -> ReplicationResult {
-        let places = self.parts.replica.state().places(&blob.digest).to_vec();
+        let places = self.parts.replica.state().copy_locations(&blob.digest).to_vec();
         let mut spread = ReplicationResult { places, ..ReplicationResult::default() };
         if spread.places.is_empty() {
             spread.places.push(self.local_place());
@@ -73,7 +73,7 @@ impl ClusterStorage {
     /// Empty if the places are enough.
     fn candidates(&self, blob: Blob, places: &[CopyLocation], asked: &[NodeId]) -> Vec<NodeId> {
         let state = self.parts.replica.state();
-        let replicas = Replicas::new(&state, self.replicas(&state));
+        let replicas = ReplicaPolicy::new(&state, self.replicas(&state));
         if replicas.are_enough(places) {
             return Vec::new();
         }
@@ -97,7 +97,7 @@ impl ClusterStorage {
                 spread.created.push((blob.digest, place));
             }
             Err(error) => {
-                spread.is_transient |= !matches!(error, FetchError::NoRoom);
+                spread.is_transient |= !matches!(error, FetchError::DiskFull);
                 spread.failures.push(format!("{}: {error}", self.name(place)));
             }
         }
@@ -109,17 +109,17 @@ impl ClusterStorage {
             return self.fetch(blob, None).await.map_err(broken);
         }
         if lock(&self.activity.refused).get(&node).is_some_and(|size| *size <= blob.size) {
-            return Err(FetchError::NoRoom);
+            return Err(FetchError::DiskFull);
         }
         let can_fail_over = has_alternatives && !self.is_suspect(CopyLocation::Node(node));
         let answer = tokio::select! {
-            answer = self.ask(node, Wanted::Copy { blob, from: self.parts.node }) => answer,
+            answer = self.ask(node, BulkRequest::Copy { blob, from: self.parts.node }) => answer,
             () = tokio::time::sleep(FAILOVER_TIMEOUT), if can_fail_over => {
                 self.suspect(CopyLocation::Node(node));
                 return Err(FetchError::TimedOut(FAILOVER_TIMEOUT));
             }
         };
-        if matches!(answer, Err(FetchError::NoRoom)) {
+        if matches!(answer, Err(FetchError::DiskFull)) {
             lock(&self.activity.refused).insert(node, blob.size);
         }
         let limit = COPY_BASE_TIMEOUT + Duration::from_secs(blob.size / MIN_BYTES_PER_SECOND);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, Replicas};
+use domain::{Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, ReplicaPolicy};
 
 use crate::ClusterStorage;
 
@@ -50,7 +50,7 @@ fn blobs(state: &ClusterState) -> impl Iterator<Item = (Blob, &[CopyLocation])> 
 impl ClusterStorage {
     #[must_use]
     pub fn health(&self, state: &ClusterState) -> Health {
-        let (replicas, mut health) = (Replicas::new(state, self.replicas(state)), Health::default());
+        let (replicas, mut health) = (ReplicaPolicy::new(state, self.replicas(state)), Health::default());
         let uses_bucket = self.uses_bucket(state);
         for (_, Copies { size, places, .. }) in state.copies.iter().filter(|(_, copies)| !*copies.forgotten) {
             let is_available = places.iter().any(|place| state.is_live(*place));
@@ -70,7 +70,7 @@ impl ClusterStorage {
 
     #[must_use]
     pub fn at_risk(&self, state: &ClusterState, node: NodeId) -> AtRisk {
-        let (replicas, own) = (Replicas::new(state, self.replicas(state)), CopyLocation::Node(node));
+        let (replicas, own) = (ReplicaPolicy::new(state, self.replicas(state)), CopyLocation::Node(node));
         let is_other = |place: &CopyLocation| *place != own && state.is_live(*place);
         let only_there = |blob: Blob, made_on: Option<NodeId>| match state.copies.get(&blob.digest) {
             Some(copies) => copies.places.contains(&own) && !copies.places.iter().any(is_other),
@@ -79,14 +79,14 @@ impl ClusterStorage {
         let mut risk = AtRisk::default();
         for (id, attempt) in state.attempts.iter() {
             let second = state.open_logs.get(id).copied();
-            let is_unsealed = attempt.node == node && (second.is_some() || !state.keeps_copies());
+            let is_unsealed = attempt.node == node && (second.is_some() || !state.replicates_blobs());
             let is_copied = second
                 .flatten()
                 .is_some_and(|second| self.copies_logs() && is_other(&CopyLocation::Node(second)));
             let sealed = state.logs.get(id);
             risk.logs +=
                 u64::from(sealed.map_or(is_unsealed && !is_copied, |log| only_there(log.blob, None)));
-            risk.to_copy += u64::from(is_unsealed && state.keeps_copies());
+            risk.to_copy += u64::from(is_unsealed && state.replicates_blobs());
             let files = attempt.artifacts.iter().filter(|file| only_there(file.blob(), Some(attempt.node)));
             risk.artifacts += files.map(|file| &file.name).collect::<BTreeSet<_>>().len() as u64;
         }
@@ -108,10 +108,10 @@ impl ClusterStorage {
     }
 
     /// Takes out of `garbage` what this node must keep: its listed copies, and any blob that has too few.
-    pub fn spare_used(&self, state: &ClusterState, garbage: &mut BTreeSet<Digest>) {
-        let replicas = Replicas::new(state, self.replicas(state));
+    pub fn exclude_used(&self, state: &ClusterState, garbage: &mut BTreeSet<Digest>) {
+        let replicas = ReplicaPolicy::new(state, self.replicas(state));
         for blob in state.used_blobs() {
-            let places = state.places(&blob.digest);
+            let places = state.copy_locations(&blob.digest);
             if places.contains(&self.local_place()) || !replicas.are_enough(places) {
                 garbage.remove(&blob.digest);
             }
@@ -119,9 +119,10 @@ impl ClusterStorage {
     }
 
     pub(crate) fn duties(&self, state: &ClusterState) -> SurveyTasks {
-        let (replicas, mut duties) = (Replicas::new(state, self.replicas(state)), SurveyTasks::default());
+        let (replicas, mut duties) =
+            (ReplicaPolicy::new(state, self.replicas(state)), SurveyTasks::default());
         let uses_bucket = self.uses_bucket(state);
-        let kept = self.replicas_to_keep(state).map(|keep| Replicas::new(state, keep));
+        let kept = self.replicas_to_keep(state).map(|keep| ReplicaPolicy::new(state, keep));
         for (blob, places) in blobs(state) {
             let first = places.iter().copied().find(|place| state.is_live(*place));
             if !places.contains(&self.local_place()) {
@@ -147,6 +148,6 @@ impl ClusterStorage {
     }
 }
 
-fn lacks_copies(uses_bucket: bool, replicas: &Replicas<'_>, places: &[CopyLocation]) -> bool {
+fn lacks_copies(uses_bucket: bool, replicas: &ReplicaPolicy<'_>, places: &[CopyLocation]) -> bool {
     if uses_bucket { !places.contains(&CopyLocation::Bucket) } else { !replicas.are_enough(places) }
 }

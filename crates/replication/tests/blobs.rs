@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use domain::{Artifact, Blob, Command, CopyLocation, NodeId, Progress, RunId};
 use futures::TryStreamExt;
 use replication::buckets::Bucket;
-use replication::{AtRisk, Parts};
+use replication::{AtRisk, StorageParts};
 use storage::blobs::{BLOCK_BYTES, Source};
 
 use crate::support::Cluster;
@@ -34,7 +34,7 @@ async fn produce(cluster: &Cluster) -> (Blob, RunId) {
 
 fn holders(cluster: &Cluster, blob: Blob) -> Vec<u64> {
     let id = |place: &CopyLocation| if let CopyLocation::Node(node) = place { Some(node.0) } else { None };
-    cluster.state().places(&blob.digest).iter().filter_map(id).collect()
+    cluster.state().copy_locations(&blob.digest).iter().filter_map(id).collect()
 }
 
 async fn reads_right(cluster: &Cluster, n: u64, blob: Blob) {
@@ -56,13 +56,13 @@ fn flipped() -> Vec<u8> {
     bytes
 }
 
-fn fill_disk(parts: &mut Parts) {
+fn fill_disk(parts: &mut StorageParts) {
     parts.blobs = parts.blobs.clone().with_reserve(u64::MAX);
 }
 
 fn is_garbage(cluster: &Cluster, n: u64, blob: Blob) -> bool {
     let mut garbage = BTreeSet::from([blob.digest]);
-    cluster.node(n).spare_used(&cluster.state(), &mut garbage);
+    cluster.node(n).exclude_used(&cluster.state(), &mut garbage);
     !garbage.is_empty()
 }
 
@@ -111,7 +111,7 @@ async fn damaged_copy_is_passed_over_and_mended() {
     fs::write(&path, flipped()).unwrap();
     reads_right(&cluster, 1, blob).await;
     tokio::select! {
-        never = node.keep_blobs() => match never {},
+        never = node.maintain_blobs() => match never {},
         () = cluster.until("the copy is mended", |_| fs::read(&path).unwrap() == content()) => {}
     }
 }
@@ -149,7 +149,7 @@ async fn job_ends_with_a_warning_if_no_node_takes_a_copy() {
 async fn draining_node_gives_its_only_copy_away() {
     let cluster = Cluster::with(2, |parts| parts.replicas = 1);
     let (blob, _) = produce(&cluster).await;
-    cluster.apply(Command::from(domain::SetDrain { node: NodeId(1), drain: true, until: None, life: None }));
+    cluster.apply(Command::from(domain::SetDrain { node: NodeId(1), drain: true, until: None, boot: None }));
     let at_risk = || cluster.node(2).at_risk(&cluster.state(), NodeId(1));
     let before = at_risk();
     assert_eq!(before.artifacts, 1);
@@ -188,11 +188,14 @@ async fn bucket_keeps_a_blob_until_nothing_uses_it() {
     let cluster = Cluster::with(2, |parts| parts.bucket = Some(bucket.clone()));
     let (blob, run) = produce(&cluster).await;
     survey(&cluster, &[1]).await;
-    assert_eq!(cluster.state().places(&blob.digest), [CopyLocation::Node(NodeId(1)), CopyLocation::Bucket]);
+    assert_eq!(
+        cluster.state().copy_locations(&blob.digest),
+        [CopyLocation::Node(NodeId(1)), CopyLocation::Bucket]
+    );
     let own = fs::File::open(cluster.node(1).parts().blobs.path(&blob.digest)).unwrap();
     own.set_modified(SystemTime::UNIX_EPOCH).unwrap();
     survey(&cluster, &[1]).await;
-    assert_eq!(cluster.state().places(&blob.digest), [CopyLocation::Bucket]);
+    assert_eq!(cluster.state().copy_locations(&blob.digest), [CopyLocation::Bucket]);
     assert_eq!(cluster.node(2).collect_bucket(Duration::ZERO).await.unwrap(), 0);
     reads_right(&cluster, 2, blob).await;
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use fixtures::BucketServer;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use replication::buckets::{BadBucket, Bucket};
+use replication::buckets::{Bucket, InvalidBucket};
 
 /// Two whole parts and a short one.
 const LARGE: usize = (10 << 20) + 1234;
@@ -28,7 +28,7 @@ fn connect(server: &BucketServer) -> Bucket {
     Bucket::connect(&server.url, &server.options).unwrap()
 }
 
-fn connect_with(server: &BucketServer, key: &str, value: &str) -> Result<Bucket, BadBucket> {
+fn connect_with(server: &BucketServer, key: &str, value: &str) -> Result<Bucket, InvalidBucket> {
     let mut options = server.options.clone();
     options.insert(key.to_owned(), value.to_owned());
     Bucket::connect(&server.url, &options)
@@ -75,7 +75,7 @@ async fn check_methods(server: &BucketServer) {
     assert_eq!(bucket.list("blobs").count().await, 0);
 }
 
-async fn assert_fails(bucket: Result<Bucket, BadBucket>, words: &str) {
+async fn assert_fails(bucket: Result<Bucket, InvalidBucket>, words: &str) {
     let error = match bucket {
         Ok(bucket) => bucket.put("name", "bytes".into()).await.unwrap_err().to_string(),
         Err(error) => error.to_string(),
@@ -145,6 +145,6 @@ fn url_with_more_or_less_than_bucket_and_folder_is_refused() {
         "gs://output?a=b",
         "file:///output",
     ] {
-        assert!(matches!(Bucket::connect(url, &server.options), Err(BadBucket::Url)), "{url}");
+        assert!(matches!(Bucket::connect(url, &server.options), Err(InvalidBucket::Url)), "{url}");
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use domain::{AttemptId, Command, CopyLocation, NodeId, Timestamp};
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
-use replication::bulk::{FetchError, Peers, Wanted};
+use replication::bulk::{BulkRequest, FetchError, Peers};
 use storage::blobs::ByteStream;
 use storage::logs::{Content, FrameRef, LogStore, Selection, SpoolCopier};
 use tokio::task::JoinSet;
@@ -37,12 +37,12 @@ impl Job {
 
     /// Writes text and then a note, which [`shown`] shows as `|`.
     fn write(&mut self, step: u16, text: &str) {
-        self.copier.say(Timestamp(5), step, text, Some(Content::StepStarted)).unwrap();
+        self.copier.write_message(Timestamp(5), step, text, Some(Content::StepStarted)).unwrap();
     }
 
     fn clean(self) -> AttemptId {
         self.store.end(self.id);
-        fs::remove_file(self.store.attempt_dir(self.id).join(LogStore::JOURNAL)).unwrap();
+        fs::remove_file(self.store.attempt_dir(self.id).join(LogStore::REPLAY_LOG_FILE)).unwrap();
         self.id
     }
 }
@@ -50,8 +50,8 @@ impl Job {
 fn keep(cluster: &Cluster, nodes: &[u64]) -> JoinSet<Infallible> {
     let keepers = nodes.iter().map(|n| cluster.node(*n)).map(|node| async move {
         tokio::select! {
-            never = node.keep_logs() => never,
-            never = node.keep_blobs() => never,
+            never = node.maintain_logs() => never,
+            never = node.maintain_blobs() => never,
         }
     });
     keepers.collect()
@@ -190,7 +190,9 @@ async fn copy_brings_back_a_sealed_log_whose_only_node_is_lost() {
     cluster.lose(1);
     let digest = cluster.state().logs.get(&id).unwrap().blob.digest;
     cluster
-        .until("the blob is back", |state| state.places(&digest).contains(&CopyLocation::Node(NodeId(3))))
+        .until("the blob is back", |state| {
+            state.copy_locations(&digest).contains(&CopyLocation::Node(NodeId(3)))
+        })
         .await;
 }
 
@@ -198,7 +200,7 @@ async fn copy_brings_back_a_sealed_log_whose_only_node_is_lost() {
 struct Frozen(Arc<dyn Peers>);
 
 impl Peers for Frozen {
-    fn fetch(&self, node: NodeId, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+    fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         if node == NodeId(1) { std::future::pending().boxed() } else { self.0.fetch(node, wanted) }
     }
 }

@@ -35,7 +35,7 @@ pub enum Error {
         source: io::Error,
     },
     #[error("{what} is over the limit of {limit}")]
-    TooMuch { what: &'static str, limit: usize },
+    LimitExceeded { what: &'static str, limit: usize },
 }
 
 /// A file or directory in a tree.
@@ -120,9 +120,11 @@ pub fn walk<E: From<Error>>(
             }
             let length = path.as_os_str().len();
             if length > MAX_PATH_BYTES {
-                return Err(
-                    Error::TooMuch { what: "the length of a path in bytes", limit: MAX_PATH_BYTES }.into()
-                );
+                return Err(Error::LimitExceeded {
+                    what: "the length of a path in bytes",
+                    limit: MAX_PATH_BYTES,
+                }
+                .into());
             }
             if can_descend {
                 let next = openat(fd, name, DIRECTORY, Mode::empty()).and_then(Dir::new);
@@ -132,7 +134,7 @@ pub fn walk<E: From<Error>>(
             waiting_bytes += length;
             if waiting_bytes > MAX_WAITING_BYTES {
                 let what = "the total size of the paths of deep directories in bytes";
-                return Err(Error::TooMuch { what, limit: MAX_WAITING_BYTES }.into());
+                return Err(Error::LimitExceeded { what, limit: MAX_WAITING_BYTES }.into());
             }
             waiting.push(path.clone());
             path.pop();
@@ -231,7 +233,7 @@ mod tests {
         nest(dir.path(), 3000)?;
         let root = open_root(dir.path())?;
         let refused = starved(|| walk(root.as_fd(), |_| Ok::<_, Error>(true)))?.unwrap_err();
-        assert!(matches!(refused, Error::TooMuch { limit: MAX_PATH_BYTES, .. }), "{refused}");
+        assert!(matches!(refused, Error::LimitExceeded { limit: MAX_PATH_BYTES, .. }), "{refused}");
         remove_tree(dir.path())
     }
 

@@ -18,7 +18,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
-pub use signing::{BadSigningKey, SigningKey};
+pub use signing::{SigningKey, SigningKeyError};
 
 const KEY_BYTES: usize = 32;
 /// Format of a sealed secret, encrypted with AES-256-GCM and the first key of the file: version (1 byte), key
@@ -48,10 +48,10 @@ pub enum Purpose<'a> {
 }
 
 /// Takes the place of the repository for the secrets of notification rules. No repository can have this name.
-pub const RULES: &str = "notification rules";
+pub const NOTIFICATION_RULES_SCOPE: &str = "notification rules";
 
 #[derive(Debug, thiserror::Error)]
-pub enum BadKeyFile {
+pub enum KeyFileError {
     #[error("failed to read the key file {}: {source} (see secrets.key_file)", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
     /// The message must not show the line, which may be a mistyped key.
@@ -66,7 +66,7 @@ pub enum BadKeyFile {
         line: usize,
     },
     #[error("the key file {} holds {found} keys; expected 1 to {MAX_KEYS}", path.display())]
-    Number { path: PathBuf, found: usize },
+    KeyCount { path: PathBuf, found: usize },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -78,7 +78,7 @@ pub struct NoKey;
 
 /// Why a secret cannot be opened. The message never shows the secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unopened {
+pub enum OpenError {
     #[error(
         "sealed with a key that this node does not have; give all nodes the same secrets.key_file, \
          or store it again"
@@ -126,8 +126,8 @@ impl Vault {
     /// start with `#` are ignored.
     ///
     /// # Errors
-    /// [`BadKeyFile`].
-    pub fn read(path: &Path) -> Result<Self, BadKeyFile> {
+    /// [`KeyFileError`].
+    pub fn read(path: &Path) -> Result<Self, KeyFileError> {
         Ok(Self { keys: Arc::new(watch::Sender::new(read_key_file(path)?)) })
     }
 
@@ -170,24 +170,24 @@ impl Vault {
     /// Opens what was sealed for this purpose of this repository.
     ///
     /// # Errors
-    /// [`Unopened`].
-    pub fn open(&self, repo: &str, purpose: Purpose<'_>, sealed: &[u8]) -> Result<String, Unopened> {
-        let id = sealed_with(sealed).ok_or(Unopened::Damaged)?;
-        let (head, rest) = sealed.split_at_checked(HEADER_BYTES).ok_or(Unopened::Damaged)?;
+    /// [`OpenError`].
+    pub fn open(&self, repo: &str, purpose: Purpose<'_>, sealed: &[u8]) -> Result<String, OpenError> {
+        let id = sealing_key_id(sealed).ok_or(OpenError::Damaged)?;
+        let (head, rest) = sealed.split_at_checked(HEADER_BYTES).ok_or(OpenError::Damaged)?;
         let nonce = &head[HEADER_BYTES - NONCE_BYTES..];
-        let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| Unopened::Damaged)?;
+        let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| OpenError::Damaged)?;
         let keys = self.keys();
-        let key = keys.iter().find(|key| key.id == id).ok_or(Unopened::UnknownKey)?;
+        let key = keys.iter().find(|key| key.id == id).ok_or(OpenError::UnknownKey)?;
         let mut bytes = rest.to_vec();
         let bound = Aad::from(associated_data(repo, purpose));
-        let opened = key.key.open_in_place(nonce, bound, &mut bytes).map_err(|_| Unopened::Damaged)?;
-        String::from_utf8(opened.to_vec()).map_err(|_| Unopened::Damaged)
+        let opened = key.key.open_in_place(nonce, bound, &mut bytes).map_err(|_| OpenError::Damaged)?;
+        String::from_utf8(opened.to_vec()).map_err(|_| OpenError::Damaged)
     }
 }
 
 /// The id of the key that sealed these bytes. None if they are not a sealed secret.
 #[must_use]
-pub fn sealed_with(sealed: &[u8]) -> Option<KeyId> {
+pub fn sealing_key_id(sealed: &[u8]) -> Option<KeyId> {
     let (version, rest) = sealed.split_first()?;
     rest.first_chunk().filter(|_| *version == VERSION).copied().map(KeyId)
 }
@@ -196,18 +196,18 @@ fn key_ids(keys: &[Key]) -> Arc<[KeyId]> {
     keys.iter().map(|key| key.id).collect()
 }
 
-fn read_key_file(path: &Path) -> Result<Keys, BadKeyFile> {
+fn read_key_file(path: &Path) -> Result<Keys, KeyFileError> {
     let text = std::fs::read_to_string(path)
-        .map_err(|source| BadKeyFile::Unreadable { path: path.to_owned(), source })?;
+        .map_err(|source| KeyFileError::Unreadable { path: path.to_owned(), source })?;
     let lines = text.lines().map(str::trim).enumerate();
     let keys: Keys = lines
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
         .map(|(at, line)| {
-            parse_key(line).ok_or_else(|| BadKeyFile::NotAKey { path: path.to_owned(), line: at + 1 })
+            parse_key(line).ok_or_else(|| KeyFileError::NotAKey { path: path.to_owned(), line: at + 1 })
         })
         .collect::<Result<_, _>>()?;
     if !(1..=MAX_KEYS).contains(&keys.len()) {
-        return Err(BadKeyFile::Number { path: path.to_owned(), found: keys.len() });
+        return Err(KeyFileError::KeyCount { path: path.to_owned(), found: keys.len() });
     }
     Ok(keys)
 }
@@ -264,7 +264,7 @@ mod tests {
             ("team/app", Purpose::Fetching),
             ("team/app", Purpose::Statuses),
         ] {
-            assert_eq!(vault.open(repo, purpose, &sealed), Err(Unopened::Damaged), "{repo} {purpose:?}");
+            assert_eq!(vault.open(repo, purpose, &sealed), Err(OpenError::Damaged), "{repo} {purpose:?}");
         }
         // Sealing the same text twice gives different bytes.
         assert_ne!(vault.seal("team/app", Purpose::Jobs("TOKEN"), "s3cret \u{e9}\n")?, sealed);
@@ -292,17 +292,17 @@ mod tests {
         let (old, both, new) = (vault(A)?, vault(&format!("# of today\n{B}\n\n{A}\n"))?, vault(B)?);
         let first = old.seal("r", Purpose::Statuses, "x")?;
         assert_eq!(both.open("r", Purpose::Statuses, &first)?, "x");
-        assert_eq!(new.open("r", Purpose::Statuses, &first), Err(Unopened::UnknownKey));
+        assert_eq!(new.open("r", Purpose::Statuses, &first), Err(OpenError::UnknownKey));
         let second = both.seal("r", Purpose::Statuses, "y")?;
         assert_eq!(new.open("r", Purpose::Statuses, &second)?, "y");
-        assert_eq!(old.open("r", Purpose::Statuses, &second), Err(Unopened::UnknownKey));
+        assert_eq!(old.open("r", Purpose::Statuses, &second), Err(OpenError::UnknownKey));
         Ok(())
     }
 
     #[test]
     fn bad_key_file_is_named_and_its_content_is_not_shown() -> Result {
         assert_eq!(Vault::default().seal("r", Purpose::Webhooks, "x"), Err(NoKey));
-        assert_eq!(Vault::default().open("r", Purpose::Webhooks, &[1; 64]), Err(Unopened::UnknownKey));
+        assert_eq!(Vault::default().open("r", Purpose::Webhooks, &[1; 64]), Err(OpenError::UnknownKey));
         for (text, words) in [
             ("", "holds 0 keys"),
             ("# none\n", "holds 0 keys"),

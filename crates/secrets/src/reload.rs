@@ -71,7 +71,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::{Purpose, Unopened};
+    use crate::{OpenError, Purpose};
 
     type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(clone.open("r", Purpose::Webhooks, &old)?, "x");
         let new = clone.seal("r", Purpose::Webhooks, "y")?;
         assert_eq!(look(&b, true)?, 1, "used at once when requested");
-        assert_eq!(clone.open("r", Purpose::Webhooks, &old), Err(Unopened::UnknownKey));
+        assert_eq!(clone.open("r", Purpose::Webhooks, &old), Err(OpenError::UnknownKey));
         assert_eq!(clone.open("r", Purpose::Webhooks, &new)?, "y");
         Ok(())
     }

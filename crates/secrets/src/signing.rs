@@ -10,7 +10,7 @@ use ring::rand::SystemRandom;
 use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 
 #[derive(Debug, thiserror::Error)]
-pub enum BadSigningKey {
+pub enum SigningKeyError {
     #[error("cannot read the private key {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
     /// The message names the file, but must not show its content.
@@ -32,11 +32,11 @@ impl SigningKey {
     /// Reads `BEGIN RSA PRIVATE KEY`, as GitHub writes it, and `BEGIN PRIVATE KEY`. Blocking.
     ///
     /// # Errors
-    /// [`BadSigningKey`].
-    pub fn read(path: &Path) -> Result<Self, BadSigningKey> {
+    /// [`SigningKeyError`].
+    pub fn read(path: &Path) -> Result<Self, SigningKeyError> {
         let text = std::fs::read_to_string(path)
-            .map_err(|source| BadSigningKey::Unreadable { path: path.to_owned(), source })?;
-        Self::parse(&text).map_err(|why| BadSigningKey::Invalid { path: path.to_owned(), why })
+            .map_err(|source| SigningKeyError::Unreadable { path: path.to_owned(), source })?;
+        Self::parse(&text).map_err(|why| SigningKeyError::Invalid { path: path.to_owned(), why })
     }
 
     fn parse(text: &str) -> Result<Self, String> {

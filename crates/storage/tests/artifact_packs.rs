@@ -7,7 +7,7 @@ use std::time::Duration;
 use domain::{Artifact, Blob, Pack};
 use futures::{StreamExt, TryStreamExt};
 use sha2::{Digest, Sha256};
-use storage::artifacts::{Contents, Error, Limits, Reader, pack_zip, zip_of};
+use storage::artifacts::{Contents, Error, Limits, Reader, pack_zip, stream_zip};
 use storage::blobs::{Blobs, ByteStream};
 use zip::write::SimpleFileOptions;
 
@@ -69,7 +69,7 @@ async fn zip_keeps_paths_modes_and_bytes() {
     for mut files in [mixed, vec![item("nothing", "")], Vec::new()] {
         let pack = pack(&zip(&files), LIMITS, &blobs).unwrap();
         files.sort();
-        assert!(unzip(zip_of(blobs.clone(), pack)).await == files);
+        assert!(unzip(stream_zip(blobs.clone(), pack)).await == files);
     }
 }
 
@@ -110,7 +110,7 @@ async fn ranges_cross_compressed_and_raw_blocks() {
     }
     stored[MIB as usize] ^= 1;
     std::fs::write(blobs.path(&pack.data.digest), stored).unwrap();
-    assert!(zip_of(blobs, pack).try_collect::<Vec<_>>().await.is_err(), "damage ends the stream");
+    assert!(stream_zip(blobs, pack).try_collect::<Vec<_>>().await.is_err(), "damage ends the stream");
 }
 
 #[tokio::test]
@@ -118,7 +118,7 @@ async fn many_files_take_two_blobs_and_are_found_on_any_page() {
     let (_dir, blobs) = store();
     let files: Vec<_> = (0..8001).map(|n| item(&format!("f{n:04}"), n.to_string())).collect();
     let pack = pack(&zip(&files), LIMITS, &blobs).unwrap();
-    assert_eq!((pack.files, blobs.old(Duration::ZERO).unwrap().len()), (8001, 2));
+    assert_eq!((pack.files, blobs.older_than(Duration::ZERO).unwrap().len()), (8001, 2));
     let reader = Reader::open(blobs, Contents::Packed(pack)).await.unwrap();
     for n in [0, 999, 1000, 7999, 8000] {
         let file = reader.find(&files[n].0).await.unwrap().unwrap();

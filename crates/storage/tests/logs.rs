@@ -8,7 +8,9 @@ use std::path::PathBuf;
 use domain::{AttemptId, JobId, RunId};
 use futures::StreamExt;
 use init::wire::{self, FrameKind};
-use storage::logs::{Content, Error, Event, Frame, Listening, LogStore, SpoolCopier, Stream, follow, read};
+use storage::logs::{
+    Content, Error, Event, FilterSettings, Frame, LogStore, SpoolCopier, Stream, follow, read,
+};
 use workflow::steps::commands::Command;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -68,7 +70,7 @@ impl Bench {
 }
 
 fn kinds(events: Vec<Event>) -> Vec<FrameKind> {
-    let kind = |event| if let Event::Told(frame) = event { Some(frame.kind) } else { None };
+    let kind = |event| if let Event::InitFrame(frame) = event { Some(frame.kind) } else { None };
     events.into_iter().filter_map(kind).collect()
 }
 
@@ -133,7 +135,7 @@ fn left(bench: &Bench) -> Result<[Vec<u8>; 2]> {
 
 /// Copies a spool frame by frame. Then repeats the copy from every state in which a node could have died
 /// during a write, and checks that the result is the same.
-fn killed_at_any_byte(frames: &[FrameKind], listening: Option<&Listening>) -> Result<String> {
+fn killed_at_any_byte(frames: &[FrameKind], listening: Option<&FilterSettings>) -> Result<String> {
     let copier = |bench: &Bench, events: &mut Vec<Event>| -> Result<SpoolCopier> {
         Ok(bench.store().copier(ATTEMPT, &bench.spool(), EVENTS, listening, &mut |e| events.push(e))?)
     };
@@ -200,10 +202,11 @@ fn problem_matcher_outlives_its_file_and_a_kill() -> Result {
     let (bench, workspace) = (Bench::new(1000)?, tempfile::tempdir()?);
     let matcher = r#"{"problemMatcher":[{"owner":"o","pattern":[{"regexp":"^E (.*)","message":1}]}]}"#;
     fs::write(workspace.path().join("m.json"), matcher)?;
-    let shared = storage::artifacts::Shared { on_node: workspace.path().to_owned(), in_job: "/w".into() };
+    let shared =
+        storage::artifacts::SharedDirectory { on_node: workspace.path().to_owned(), in_job: "/w".into() };
     let secrets = vec![("PASSWORD".to_owned(), "hunter2".to_owned())];
     let listening =
-        Listening { secrets, directories: vec![shared], release: domain::Release::THIRD, debug: false };
+        FilterSettings { secrets, directories: vec![shared], release: domain::Release::THIRD, debug: false };
     let mut events = Vec::new();
     for frames in [vec![started(), out("::add-matcher::m.json\n")], vec![out("E it is hun"), out("ter2\n")]] {
         let mut copier =
@@ -213,7 +216,7 @@ fn problem_matcher_outlives_its_file_and_a_kill() -> Result {
         fs::write(workspace.path().join("m.json"), "")?;
     }
     assert!(
-        matches!(&events[..], [Event::Heard(Command::Annotate(it))] if it.message == "it is ***"),
+        matches!(&events[..], [Event::Command(Command::Annotate(it))] if it.message == "it is ***"),
         "{events:?}"
     );
     Ok(())
@@ -234,8 +237,10 @@ fn after_a_kill_at_any_byte_secrets_stay_masked_and_commands_count_once() -> Res
         out("hunter2 tok-en"),
         finished(),
     ];
-    let listening =
-        Listening { secrets: vec![("PASSWORD".to_owned(), "hunter2".to_owned())], ..Listening::default() };
+    let listening = FilterSettings {
+        secrets: vec![("PASSWORD".to_owned(), "hunter2".to_owned())],
+        ..FilterSettings::default()
+    };
     let text = killed_at_any_byte(&frames, Some(&listening))?;
     assert_eq!(text, "a *** b\n::add-maelse\nsk::***\nnow ***\n::notice::note\n*** ***");
     Ok(())

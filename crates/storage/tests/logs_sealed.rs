@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use sha2::{Digest, Sha256};
 use storage::blobs::{Blobs, ByteStream, Source};
 use storage::logs::{
-    Content, Cursor, Frame, FrameRef, LineSplitter, Listening, LogStore, SealedReader, Selection, Stream,
+    Content, Cursor, FilterSettings, Frame, FrameRef, LineSplitter, LogStore, SealedReader, Selection, Stream,
 };
 
 const ATTEMPT: AttemptId = AttemptId { job: JobId { run: RunId(7), index: 0 }, number: 1 };
@@ -137,7 +137,8 @@ fn cursor_gives_each_frame_once_wherever_a_source_breaks() {
 #[tokio::test]
 async fn output_that_masking_makes_longer_than_a_frame_stays_readable() {
     let (dir, store, ..) = stored(&[]);
-    let listening = Listening { secrets: vec![("S".to_owned(), "x".to_owned())], ..Listening::default() };
+    let listening =
+        FilterSettings { secrets: vec![("S".to_owned(), "x".to_owned())], ..FilterSettings::default() };
     let mut copier =
         store.copier(ATTEMPT, &dir.path().join("spool"), 1, Some(&listening), &mut drop).unwrap();
     copier.output(Timestamp(1), 0, Stream::Stdout, b"xx\n".repeat(10_000)).unwrap();

@@ -32,7 +32,7 @@ pub const MAX_FRAME: usize = 64 * 1024;
 
 /// A connection between a member and a machine that is not a member yet. It must end before its deadline.
 #[derive(Debug)]
-pub struct Conversation {
+pub struct JoinConnection {
     stream: TlsStream<TcpStream>,
     remote: SocketAddr,
     deadline: Instant,
@@ -40,7 +40,7 @@ pub struct Conversation {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Conversation {
+impl JoinConnection {
     pub(crate) fn accepted(
         stream: TlsStream<TcpStream>,
         remote: SocketAddr,
@@ -110,14 +110,14 @@ fn timed_out() -> io::Error {
 ///
 /// # Errors
 /// [`Error::WrongCa`] when the member's certificate belongs to another CA.
-pub async fn dial(addr: &str, ca_fingerprint: [u8; 32], timeout: Duration) -> Result<Conversation, Error> {
+pub async fn dial(addr: &str, ca_fingerprint: [u8; 32], timeout: Duration) -> Result<JoinConnection, Error> {
     let deadline = Instant::now() + timeout;
     tokio::time::timeout_at(deadline, open(addr, ca_fingerprint, deadline))
         .await
         .unwrap_or_else(|_| Err(Error::TimedOut { addr: addr.to_owned(), millis: timeout.as_millis() }))
 }
 
-async fn open(addr: &str, ca_fingerprint: [u8; 32], deadline: Instant) -> Result<Conversation, Error> {
+async fn open(addr: &str, ca_fingerprint: [u8; 32], deadline: Instant) -> Result<JoinConnection, Error> {
     let connect = |source| Error::Connect { addr: addr.to_owned(), source };
     let tls = |error: rustls::Error| Error::Handshake {
         addr: addr.to_owned(),
@@ -140,7 +140,7 @@ async fn open(addr: &str, ca_fingerprint: [u8; 32], deadline: Instant) -> Result
         Ok(stream) if stream.get_ref().1.alpn_protocol().and_then(parse).is_none() => {
             Err(refusal::read(addr, stream.into(), JOIN, JOIN_VERSIONS).await)
         }
-        Ok(stream) => Ok(Conversation { stream: stream.into(), remote, deadline, _permit: None }),
+        Ok(stream) => Ok(JoinConnection { stream: stream.into(), remote, deadline, _permit: None }),
         Err(error) if is_wrong_ca(&error) => Err(Error::WrongCa { addr: addr.to_owned() }),
         Err(source) => Err(Error::Handshake { addr: addr.to_owned(), source }),
     }

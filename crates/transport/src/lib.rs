@@ -28,7 +28,7 @@ pub use identity::{Expiry, Files, Identity};
 pub use peer_name::{InvalidPeerName, PeerName};
 pub use port::{Counters, Limits, Port};
 pub use protocol::{Protocol, Versions};
-pub use stream::{Hold, LinkStream};
+pub use stream::{LinkGuard, LinkStream};
 
 #[derive(Debug)]
 pub struct Link {

@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::join::Conversation;
+use crate::join::JoinConnection;
 use crate::protocol::JOIN;
 use crate::{Error, Identity, Link, Protocol};
 
@@ -94,7 +94,7 @@ pub struct Port {
 #[derive(Debug)]
 struct Receivers {
     links: [Option<mpsc::Receiver<Link>>; 3],
-    strangers: Option<mpsc::Receiver<Conversation>>,
+    strangers: Option<mpsc::Receiver<JoinConnection>>,
 }
 
 #[derive(Debug)]
@@ -106,7 +106,7 @@ struct PortState {
     counts: Counts,
     senders: [mpsc::Sender<Link>; 3],
     strangers: Arc<Semaphore>,
-    join_sender: mpsc::Sender<Conversation>,
+    join_sender: mpsc::Sender<JoinConnection>,
 }
 
 impl Port {
@@ -151,7 +151,7 @@ impl Port {
     ///
     /// # Errors
     /// [`Error::Taken`] on the second call.
-    pub fn strangers(&self) -> Result<mpsc::Receiver<Conversation>, Error> {
+    pub fn join_connections(&self) -> Result<mpsc::Receiver<JoinConnection>, Error> {
         let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
         receivers.strangers.take().ok_or(Error::Taken { protocol: JOIN })
     }

@@ -18,7 +18,7 @@ pub struct LinkStream {
     hold_state: HoldState,
 }
 
-/// Whether a [`Hold`] can end the stream.
+/// Whether a [`LinkGuard`] can end the stream.
 #[derive(Debug, Default)]
 enum HoldState {
     #[default]
@@ -29,12 +29,12 @@ enum HoldState {
 
 /// Ends the stream of a link when it is dropped, no matter who owns the stream by then.
 #[derive(Debug)]
-pub struct Hold(oneshot::Sender<()>);
+pub struct LinkGuard(oneshot::Sender<()>);
 
-impl Hold {
+impl LinkGuard {
     /// Whether the stream is already gone.
     #[must_use]
-    pub fn is_over(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.0.is_closed()
     }
 }
@@ -48,11 +48,11 @@ impl LinkStream {
         Self { tls, _permit: Some(permit), hold_state: HoldState::None }
     }
 
-    /// Returns a [`Hold`]. When it is dropped, reading from this stream fails.
-    pub fn hold(&mut self) -> Hold {
+    /// Returns a [`LinkGuard`]. When it is dropped, reading from this stream fails.
+    pub fn hold(&mut self) -> LinkGuard {
         let (sender, receiver) = oneshot::channel();
         self.hold_state = HoldState::Held(receiver);
-        Hold(sender)
+        LinkGuard(sender)
     }
 
     /// The TCP connection and its TLS session.

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use transport::join::{self, Conversation, MAX_FRAME};
+use transport::join::{self, JoinConnection, MAX_FRAME};
 use transport::{Counters, Dialer, Error, Files, Identity, Limits, Link, PeerName, Port, Protocol, ca};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 struct Member {
     addr: String,
     fingerprint: [u8; 32],
-    strangers: mpsc::Receiver<Conversation>,
+    strangers: mpsc::Receiver<JoinConnection>,
     raft: mpsc::Receiver<Link>,
     counters: Box<dyn Fn() -> Counters>,
     _run: JoinSet<()>,
@@ -35,8 +35,8 @@ impl Member {
         let fingerprint = identity.ca_fingerprint();
         let port = Port::bind("127.0.0.1:0", identity, limits).await?;
         let addr = port.local_addr()?.to_string();
-        let strangers = port.strangers()?;
-        assert!(matches!(port.strangers(), Err(Error::Taken { .. })));
+        let strangers = port.join_connections()?;
+        assert!(matches!(port.join_connections(), Err(Error::Taken { .. })));
         let raft = port.incoming(Protocol::Raft)?;
         let counters = Box::new(port.counters());
         let mut run = JoinSet::new();
@@ -44,11 +44,11 @@ impl Member {
         Ok(Self { addr, fingerprint, strangers, raft, counters, _run: run })
     }
 
-    async fn dial(&self) -> std::result::Result<Conversation, Error> {
+    async fn dial(&self) -> std::result::Result<JoinConnection, Error> {
         join::dial(&self.addr, self.fingerprint, PATIENCE).await
     }
 
-    async fn next(&mut self) -> Result<Conversation> {
+    async fn next(&mut self) -> Result<JoinConnection> {
         Ok(tokio::time::timeout(PATIENCE, self.strangers.recv()).await?.ok_or("the port is closed")?)
     }
 
@@ -75,7 +75,7 @@ fn files(dir: &Path, ca: &str, node: &str, days: i64) -> Result<Files> {
 }
 
 /// Whether the connection has ended without any data.
-async fn is_over(conversation: std::result::Result<Conversation, Error>) -> bool {
+async fn is_over(conversation: std::result::Result<JoinConnection, Error>) -> bool {
     match conversation {
         Ok(mut conversation) => conversation.receive().await.is_err(),
         Err(_) => true,

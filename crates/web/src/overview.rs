@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::Problem;
 use api::query::Queries;
-use domain::{Absences, RunId, Timestamp};
+use domain::{RunId, Timestamp, UnavailableNodes};
 use maud::html;
 use tokio::time::timeout;
 
@@ -27,7 +27,7 @@ fn runs(queries: &Queries, open: bool) -> impl Iterator<Item = RunId> {
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     // A node that is cut off names its last leader for a few more seconds, so ask.
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
-    let absences = if has_leader { visit.api.absences().await } else { Absences::new() };
+    let absences = if has_leader { visit.api.absences().await } else { UnavailableNodes::new() };
     let (queries, now) = (visit.queries(), visit.now);
     let (activity, open_runs, [open, finished], turns) = queries
         .scan(move |queries| {

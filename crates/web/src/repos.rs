@@ -115,7 +115,7 @@ fn environments(all: &List<EnvironmentView>) -> Markup {
             tr {
                 td { (one.name) }
                 td { @if one.refs.is_empty() { "Any" } (tags(one.refs.iter().map(String::as_str))) }
-                td { (one.approval_in_words()) }
+                td { (one.describe_approval()) }
                 td { @if one.wait_seconds == 0 { "None" } @else { (common::duration::format(u64::from(one.wait_seconds) * 1000)) } }
             }
         }

@@ -12,14 +12,14 @@ pub(super) fn cards(visit: &Visit, why: &WhyView) -> Markup {
     let Some(queue) = &why.queue else { return Markup::default() };
     let place = html! {
         dl.facts {
-            (fact("Share", html! { a href="/queue" { (queue.share_in_words()) } }))
+            (fact("Share", html! { a href="/queue" { (queue.describe_share()) } }))
             (fact("Position in its share", queue.position))
             @if let Some(at) = why.job.queued_at { (fact("Queued", visit.time(at))) }
-            (fact("Due", queue.due_in_words(visit.now)))
+            (fact("Due", queue.describe_due_time(visit.now)))
             @for (name, value) in why.job.placement_facts() { (fact(&capitalized(name), value)) }
             @if let Some(reason) = &why.last_attempt { (fact("Last attempt", reason)) }
         }
-        p.more { (ExplanationView::ABOUT_DUE) }
+        p.more { (ExplanationView::DUE_TIME_NOTE) }
     };
     html! { div #why .columns { (card("Place in the queue", place)) (card("Nodes", nodes(queue))) } }
 }

@@ -9,9 +9,9 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use domain::{Event, EventKind, JobForm, RunId};
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 use workflow::expression::{Object, Value};
-use workflow::{Mint, NoFiles, Occasion, Spec, expand, read, variants};
+use workflow::{ExpansionInput, Mint, NoFiles, Spec, expand, read, variants};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -122,7 +122,7 @@ fn main() -> Result {
     let rounds = std::env::args().skip(1).find(|word| !word.starts_with('-'));
     let rounds = rounds.map_or(Ok(500), |word| word.parse())?;
     let (matrix, written_out, contexts) = (matrix(), written_out(), contexts());
-    let event = Event { git_ref: "refs/heads/main".to_owned(), ..Event::of(EventKind::Push) };
+    let event = Event { git_ref: "refs/heads/main".to_owned(), ..Event::new(EventKind::Push) };
     let whole = |text: &str| -> Result<usize> {
         let (workflow, found) = read(text.as_bytes());
         let workflow = workflow.filter(|_| found.is_empty()).ok_or_else(|| format!("{found:?}"))?;
@@ -137,10 +137,10 @@ fn main() -> Result {
     };
     row("a matrix, read and expanded", matrix.len(), &times(rounds, || whole(&matrix))?);
     row("written out, read and expanded", written_out.len(), &times(rounds, || whole(&written_out))?);
-    let facts = Facts::default();
+    let facts = RunFacts::default();
     // Path filters match everything, because the changed files are not known.
     let occasion =
-        Occasion { event: &event, only_path: "", facts: &facts, files: &NoFiles, changed: &|| None };
+        ExpansionInput { event: &event, only_path: "", facts: &facts, files: &NoFiles, changed: &|| None };
     let run = |text: &str| {
         let files = [("ci.yml".to_owned(), text.as_bytes().to_vec())];
         let made = expand(&files, &occasion, &mut Plain(0));

@@ -15,15 +15,18 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use domain::{Event, EventKind, JobSpec, Outcome, RunId, Undecided};
-use workflow::contexts::Facts;
+use domain::{Event, EventKind, JobSpec, Outcome, RunId, UndecidedSpec};
+use workflow::contexts::RunFacts;
 use workflow::events::{TriggerEvent, starts};
 use workflow::expression::{Expression, Function, NoEnvironment, Object, Options, Scope, Value, evaluate};
-use workflow::graph::{self, Before};
+use workflow::graph::{self, UpstreamJobs};
 use workflow::model::{Files, Permissions, check_calls};
-use workflow::steps::{Answer, Course, Given, Next, Over, Written};
+use workflow::steps::{
+    BuiltInResult, EnvironmentFiles, NextAction, OrderResult, SequencerInput, StepSequencer,
+};
 use workflow::{
-    Asked, Filter, Mint, NoFiles, Occasion, Spec, check_artifacts, decide, expand, lint, read, variants,
+    DecisionInput, ExpansionInput, Filter, Mint, NoFiles, Spec, check_artifacts, decide, expand, lint, read,
+    variants,
 };
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
@@ -259,7 +262,7 @@ impl Files for Called<'_> {
 #[derive(Default)]
 struct Kept {
     jobs: RefCell<Vec<JobSpec>>,
-    undecided: RefCell<Vec<Undecided>>,
+    undecided: RefCell<Vec<UndecidedSpec>>,
 }
 
 impl Mint for Kept {
@@ -311,7 +314,7 @@ impl World {
             before: text(),
             sender: text(),
             title: text(),
-            ..Event::of(EventKind::Push)
+            ..Event::new(EventKind::Push)
         };
         Self { contexts, event }
     }
@@ -323,16 +326,21 @@ impl World {
         assert!(workflow.is_some() || !found.is_empty(), "refused without a reason");
         assert!(found.iter().all(|one| one.line > 0 && one.column > 0), "an error without a place");
         let files = [("ci.yml".to_owned(), bytes.to_vec())];
-        let (facts, changed) = (Facts::default(), || None);
-        let occasion =
-            Occasion { event: &self.event, only_path: "", facts: &facts, files: &NoFiles, changed: &changed };
+        let (facts, changed) = (RunFacts::default(), || None);
+        let occasion = ExpansionInput {
+            event: &self.event,
+            only_path: "",
+            facts: &facts,
+            files: &NoFiles,
+            changed: &changed,
+        };
         let mut kept = Kept::default();
         let runs = expand(&files, &occasion, &mut kept);
         assert!(linted.is_ok() || runs.iter().all(|run| run.error.is_some()), "a refused file was run");
         let Some(workflow) = workflow else { return };
         let ids: Vec<_> = workflow.jobs.iter().map(|job| job.id.value.as_str()).collect();
         self.later(&kept, &ids, bytes);
-        drop(check_calls(&workflow, &Called(bytes), &Permissions::limited()));
+        drop(check_calls(&workflow, &Called(bytes), &Permissions::restricted_default()));
         let changed = ["src/a.rs".to_owned()];
         let happened = TriggerEvent {
             event: "push",
@@ -349,14 +357,15 @@ impl World {
     /// Decides undecided jobs, and runs the steps of jobs.
     fn later(&self, kept: &Kept, ids: &[&str], bytes: &[u8]) {
         let jobs = ids.iter().map(|id| (*id, graph::Outcome::Success)).collect();
-        let before = Before { jobs, cancelled: false };
+        let before = UpstreamJobs { jobs, cancelled: false };
         let needs =
             Value::object(ids.iter().map(|id| (*id, Value::object([("result", Value::text("success"))]))));
-        let (made, facts) = (Kept::default(), Facts::default());
+        let (made, facts) = (Kept::default(), RunFacts::default());
         for undecided in kept.undecided.borrow().iter().take(MAX_LATER) {
             for key in ids.iter().take(MAX_LATER) {
                 let (event, before, needs) = (&self.event, &before, &needs);
-                let asked = Asked { undecided, key, contexts: "", event, facts: &facts, before, needs };
+                let asked =
+                    DecisionInput { undecided, key, contexts: "", event, facts: &facts, before, needs };
                 drop(decide(&asked, &made));
             }
         }
@@ -369,34 +378,40 @@ impl World {
     /// Runs the steps of a job. Each step writes the beginning of the input to its files, and every fifth
     /// step fails.
     fn course(&self, spec: &JobSpec, bytes: &[u8]) {
-        let mut course = Course::new(Given {
+        let mut course = StepSequencer::new(SequencerInput {
             spec: Arc::new(spec.clone()),
             path: "ci.yml".to_owned(),
             workspace: "/w".to_owned(),
             actions: "/a".to_owned(),
             node: "/r/node".to_owned(),
             contexts: self.contexts.iter().map(|(name, value)| (name.to_owned(), value.clone())).collect(),
-            facts: Vec::new(),
+            fixed_env: Vec::new(),
             secrets: ["true".to_owned()].into(),
         });
         drop(course.container(&spec.container));
         loop {
             match course.next(&NoEnvironment) {
-                Next::Done(_) => break,
-                Next::Read(wanted) => course.read(wanted.step, workflow::steps::Found::Absent),
-                Next::Wait => panic!("it waits, but there is no order"),
-                Next::Order(order) => {
+                NextAction::Done(_) => break,
+                NextAction::Read(wanted) => {
+                    course.provide_action(wanted.step, workflow::steps::ActionLookup::Absent)
+                }
+                NextAction::Wait => panic!("it waits, but there is no order"),
+                NextAction::Order(order) => {
                     course.started(order.number);
                     let fails = order.number.is_multiple_of(5);
                     let text = bytes[..bytes.len().min(512)].to_vec();
-                    course.over(
+                    course.complete_order(
                         order.number,
-                        Over {
+                        OrderResult {
                             exit_code: Some(i32::from(fails)),
                             signal: None,
                             outcome: if fails { Outcome::Failed } else { Outcome::Succeeded },
-                            written: Written { output: text.clone(), env: text, ..Written::default() },
-                            answer: Answer::default(),
+                            written: EnvironmentFiles {
+                                output: text.clone(),
+                                env: text,
+                                ..EnvironmentFiles::default()
+                            },
+                            answer: BuiltInResult::default(),
                         },
                     );
                 }

@@ -3,32 +3,32 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Native, Variables};
+use domain::{BuiltinAction, Variables};
 
 use crate::contexts;
 use crate::expression::Value;
 
 /// The names of a built-in action's inputs, and of those that it accepts without effect. Both are separated by spaces.
 #[must_use]
-pub fn input_names(what: Native) -> (&'static str, &'static str) {
+pub fn input_names(what: BuiltinAction) -> (&'static str, &'static str) {
     let of_caches = "upload-chunk-size enablecrossosarchive save-always";
     match what {
-        Native::Checkout => (
+        BuiltinAction::Checkout => (
             "repository ref token ssh-key ssh-known-hosts ssh-user persist-credentials path clean sparse-checkout \
              sparse-checkout-cone-mode fetch-depth fetch-tags lfs submodules allow-unsafe-pr-checkout",
             "ssh-strict set-safe-directory github-server-url show-progress filter",
         ),
-        Native::Cache | Native::CacheRestore => {
+        BuiltinAction::Cache | BuiltinAction::CacheRestore => {
             ("key path restore-keys lookup-only fail-on-cache-miss", of_caches)
         }
-        Native::CacheSave => ("key path", of_caches),
+        BuiltinAction::CacheSave => ("key path", of_caches),
         // Each block is compressed if that makes it smaller.
-        Native::UploadArtifact => (
+        BuiltinAction::UploadArtifact => (
             "name path if-no-files-found retention-days overwrite include-hidden-files archive",
             "compression-level",
         ),
         // Digests are always verified, and only the published action keeps zip files.
-        Native::DownloadArtifact => (
+        BuiltinAction::DownloadArtifact => (
             "name artifact-ids path pattern merge-multiple repository run-id github-token",
             "digest-mismatch skip-decompress",
         ),
@@ -36,31 +36,33 @@ pub fn input_names(what: Native) -> (&'static str, &'static str) {
 }
 
 /// Whether [`unsupported_feature`] may find something once these inputs are evaluated.
-pub(crate) fn may_be_unsupported(what: Native, with: &Variables) -> bool {
+pub(crate) fn may_be_unsupported(what: BuiltinAction, with: &Variables) -> bool {
     let given =
         |name: &str| with.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, text)| text);
     let is_computed = given("").is_some();
     is_computed
         || match what {
-            Native::Checkout => {
+            BuiltinAction::Checkout => {
                 let has_more = given("submodules").is_some() || given("lfs").is_some();
                 given("github-server-url").is_some() || given("repository").is_some() && has_more
             }
-            Native::DownloadArtifact if given("repository").or(given("skip-decompress")).is_some() => true,
+            BuiltinAction::DownloadArtifact if given("repository").or(given("skip-decompress")).is_some() => {
+                true
+            }
             _ => given("path").is_some_and(|text| text.contains("..") || text.contains("${{")),
         }
 }
 
 /// What the built-in action lacks for these evaluated inputs. It completes "the built-in action cannot".
 pub(crate) fn unsupported_feature(
-    what: Native,
+    what: BuiltinAction,
     with: &BTreeMap<String, String>,
     github: &Value,
 ) -> Option<&'static str> {
     let find = |name: &str| with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
     let input = |name: &str| find(name).map_or("", |(_, value)| value.trim());
     let is_other = |name: &str, own: &str| {
-        let (given, own) = (input(name).trim_end_matches('/'), contexts::of(github, &[own]));
+        let (given, own) = (input(name).trim_end_matches('/'), contexts::text_at(github, &[own]));
         !given.is_empty() && !given.eq_ignore_ascii_case(own.trim_end_matches('/'))
     };
     let is_on = |name: &str| ["true", "recursive"].iter().any(|word| input(name).eq_ignore_ascii_case(word));
@@ -70,17 +72,18 @@ pub(crate) fn unsupported_feature(
             .any(|line| line.trim().trim_start_matches('!').split('/').any(|part| part == ".."))
     };
     match what {
-        Native::Checkout if is_other("github-server-url", "server_url") => {
+        BuiltinAction::Checkout if is_other("github-server-url", "server_url") => {
             Some("check out from another server")
         }
-        Native::Checkout => (is_other("repository", "repository") && (is_on("submodules") || is_on("lfs")))
-            .then_some("fetch submodules or large files of another repository"),
-        Native::DownloadArtifact
+        BuiltinAction::Checkout => (is_other("repository", "repository")
+            && (is_on("submodules") || is_on("lfs")))
+        .then_some("fetch submodules or large files of another repository"),
+        BuiltinAction::DownloadArtifact
             if find("github-token").is_some() && is_other("repository", "repository") =>
         {
             Some("download from another repository")
         }
-        Native::DownloadArtifact if is_on("skip-decompress") => Some("keep an artifact as a zip file"),
+        BuiltinAction::DownloadArtifact if is_on("skip-decompress") => Some("keep an artifact as a zip file"),
         _ => climbs().then_some("follow `..` in a path"),
     }
 }
@@ -94,18 +97,18 @@ mod tests {
         let github = [("repository", "team/app"), ("server_url", "http://forge.example")];
         let github = Value::object(github.map(|(name, value)| (name, Value::text(value))));
         for (what, with, falls_short) in [
-            (Native::Checkout, &[("repository", "team/lib"), ("submodules", "recursive")][..], true),
-            (Native::Checkout, &[("repository", "team/lib"), ("LFS", "true")], true),
-            (Native::Checkout, &[("repository", "Team/App"), ("lfs", "true")], false),
-            (Native::Checkout, &[("repository", "team/lib"), ("lfs", "false")], false),
-            (Native::Checkout, &[("github-server-url", "http://other.example")], true),
-            (Native::Checkout, &[("github-server-url", "http://forge.example/")], false),
-            (Native::Cache, &[("path", "a\n../sdk")], true),
-            (Native::CacheSave, &[("path", "a..b")], false),
-            (Native::UploadArtifact, &[("path", "!../a")], true),
-            (Native::DownloadArtifact, &[("repository", "team/lib"), ("github-token", "t")], true),
-            (Native::DownloadArtifact, &[("repository", "team/lib")], false),
-            (Native::DownloadArtifact, &[("skip-decompress", "true")], true),
+            (BuiltinAction::Checkout, &[("repository", "team/lib"), ("submodules", "recursive")][..], true),
+            (BuiltinAction::Checkout, &[("repository", "team/lib"), ("LFS", "true")], true),
+            (BuiltinAction::Checkout, &[("repository", "Team/App"), ("lfs", "true")], false),
+            (BuiltinAction::Checkout, &[("repository", "team/lib"), ("lfs", "false")], false),
+            (BuiltinAction::Checkout, &[("github-server-url", "http://other.example")], true),
+            (BuiltinAction::Checkout, &[("github-server-url", "http://forge.example/")], false),
+            (BuiltinAction::Cache, &[("path", "a\n../sdk")], true),
+            (BuiltinAction::CacheSave, &[("path", "a..b")], false),
+            (BuiltinAction::UploadArtifact, &[("path", "!../a")], true),
+            (BuiltinAction::DownloadArtifact, &[("repository", "team/lib"), ("github-token", "t")], true),
+            (BuiltinAction::DownloadArtifact, &[("repository", "team/lib")], false),
+            (BuiltinAction::DownloadArtifact, &[("skip-decompress", "true")], true),
         ] {
             let with: Variables =
                 with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

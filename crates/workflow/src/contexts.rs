@@ -16,7 +16,7 @@ pub const CACHE_MODE: &str = "cache-mode";
 
 /// What is known about a run when its jobs are created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Facts {
+pub struct RunFacts {
     /// The repository's name, taken from its clone URL.
     pub repository: String,
     /// Other names under which the repository is registered.
@@ -56,7 +56,7 @@ pub struct Urls {
     pub graphql: String,
 }
 
-impl Facts {
+impl RunFacts {
     /// The context `vars`.
     #[must_use]
     pub fn vars(&self) -> Value {
@@ -68,23 +68,23 @@ impl Facts {
 /// of an action's repository are missing, because Troupe has nothing like them. `env` and `path` are
 /// available only as environment variables of each step.
 #[must_use]
-pub fn github(event: &domain::Event, facts: &Facts) -> Object {
+pub fn github(event: &domain::Event, facts: &RunFacts) -> Object {
     github_with_payload(event, payload(event), facts)
 }
 
 /// As [`github`], with the payload already parsed, because parsing takes time.
-pub(crate) fn github_with_payload(event: &domain::Event, payload: Value, facts: &Facts) -> Object {
-    let (git_ref, commit) = event.built();
+pub(crate) fn github_with_payload(event: &domain::Event, payload: Value, facts: &RunFacts) -> Object {
+    let (git_ref, commit) = event.ref_and_commit();
     let (kind, ref_name) = ref_type_and_name(git_ref);
     // Accept the webhook's spelling only if an administrator has registered that name.
     let is_known = |name: &String| {
         let mut known = facts.other_names.iter().chain([&facts.repository]);
         name.contains('/') && known.any(|known| known.eq_ignore_ascii_case(name))
     };
-    let claimed_name = Some(of(&payload, &["repository", "full_name"])).filter(is_known);
+    let claimed_name = Some(text_at(&payload, &["repository", "full_name"])).filter(is_known);
     let repository = claimed_name.as_ref().unwrap_or(&facts.repository);
     let base = event.base_ref.strip_prefix("refs/heads/").unwrap_or(&event.base_ref);
-    let head = of(&payload, &["pull_request", "head", "ref"]);
+    let head = text_at(&payload, &["pull_request", "head", "ref"]);
     // Runs for forks use the workflow of the base branch. Its commit is not stored.
     let (workflow_at, workflow_sha) =
         if event.has_foreign_head() { (event.base_ref.as_str(), "") } else { (git_ref, commit) };
@@ -97,7 +97,7 @@ pub(crate) fn github_with_payload(event: &domain::Event, payload: Value, facts: 
         ("ref_name", ref_name),
         ("ref_type", kind),
         ("actor", &event.sender),
-        ("actor_id", &of(&payload, &["sender", "id"])),
+        ("actor_id", &text_at(&payload, &["sender", "id"])),
         ("triggering_actor", facts.rerun_by.as_ref().unwrap_or(&event.sender)),
         ("repository", repository),
         ("repository_id", &facts.repository_id),
@@ -169,7 +169,7 @@ pub fn payload(event: &domain::Event) -> Value {
 
 /// The text at a path within a value. Empty if there is none.
 #[must_use]
-pub fn of(value: &Value, path: &[&str]) -> String {
+pub fn text_at(value: &Value, path: &[&str]) -> String {
     let mut at = value;
     for name in path {
         let Value::Object(object) = at else { return String::new() };
@@ -202,12 +202,12 @@ mod tests {
         let path = ".github/workflows/ci.yml".to_owned();
         github(
             event,
-            &Facts {
+            &RunFacts {
                 repository: "team/app".to_owned(),
                 repository_id: "3".to_owned(),
                 path,
                 urls,
-                ..Facts::default()
+                ..RunFacts::default()
             },
         )
     }
@@ -222,7 +222,7 @@ mod tests {
             payload: r#"{"sender":{"id":5},"repository":{"id":7,"full_name":"pay/api","owner":{"id":9}}}"#
                 .to_owned(),
             from_fork,
-            ..Event::of(kind)
+            ..Event::new(kind)
         };
         let (push, request) = (EventKind::Push, EventKind::PullRequest);
         let of_file = |at: &str| format!("team/app/.github/workflows/ci.yml@{at}");
@@ -255,7 +255,7 @@ mod tests {
                 ("api_url", "https://forge.example:8443/api/v3"),
                 ("ref_protected", "false"),
             ] {
-                assert_eq!(of(&found, &[key]), wanted, "{key} of {}", event.git_ref);
+                assert_eq!(text_at(&found, &[key]), wanted, "{key} of {}", event.git_ref);
             }
         }
     }

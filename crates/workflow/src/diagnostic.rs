@@ -9,7 +9,7 @@ const MAX_NAME_CHARS: usize = 120;
 
 /// A place in a file. Both numbers start at 1, and columns count characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct At {
+pub struct Position {
     pub line: usize,
     pub column: usize,
 }
@@ -42,12 +42,12 @@ impl fmt::Display for Diagnostic {
 }
 
 impl Diagnostic {
-    pub(crate) fn at(&self) -> At {
-        At { line: self.line, column: self.column }
+    pub(crate) fn at(&self) -> Position {
+        Position { line: self.line, column: self.column }
     }
 }
 
-impl At {
+impl Position {
     pub const START: Self = Self { line: 1, column: 1 };
 
     pub(crate) fn invalid(self, message: impl Into<String>) -> Diagnostic {

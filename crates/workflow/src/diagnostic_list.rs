@@ -1,6 +1,6 @@
 //! Collects all problems of a file, so that one report shows them all.
 
-use crate::diagnostic::{At, Diagnostic, Kind};
+use crate::diagnostic::{Diagnostic, Kind, Position};
 use crate::schema::AMBIGUOUS_MAP_MESSAGE;
 
 /// Further errors are only counted: nobody reads more, and a bad file must not cost more than a good one.
@@ -13,22 +13,22 @@ pub(crate) struct Diagnostics {
     omitted: usize,
     warnings: Vec<Diagnostic>,
     /// Places where "not enough info" is caused by an unknown key, which is already reported.
-    follow_ons: Vec<At>,
+    follow_ons: Vec<Position>,
 }
 
 impl Diagnostics {
     /// GitHub refuses this, too.
-    pub(crate) fn invalid(&mut self, at: At, message: impl Into<String>) {
+    pub(crate) fn invalid(&mut self, at: Position, message: impl Into<String>) {
         self.add(at.invalid(message));
     }
 
     /// Troupe does not support this.
-    pub(crate) fn unsupported(&mut self, at: At, message: impl Into<String>) {
+    pub(crate) fn unsupported(&mut self, at: Position, message: impl Into<String>) {
         self.add(at.unsupported(message));
     }
 
     /// The "not enough info" error at this place is caused by another error.
-    pub(crate) fn mark_follow_on(&mut self, at: At) {
+    pub(crate) fn mark_follow_on(&mut self, at: Position) {
         self.follow_ons.push(at);
     }
 
@@ -40,7 +40,7 @@ impl Diagnostics {
     }
 
     /// The file runs, but probably not as intended.
-    pub(crate) fn warn(&mut self, at: At, message: impl Into<String>) {
+    pub(crate) fn warn(&mut self, at: Position, message: impl Into<String>) {
         if self.warnings.len() < MAX_DIAGNOSTICS {
             self.warnings.push(at.diagnostic(Kind::Warning, message));
         }
@@ -60,7 +60,7 @@ impl Diagnostics {
     }
 
     /// True if GitHub refuses something between `at` and `end`.
-    pub(crate) fn is_invalid_within(&self, at: At, end: Option<At>) -> bool {
+    pub(crate) fn is_invalid_within(&self, at: Position, end: Option<Position>) -> bool {
         let within = |one: &Diagnostic| at <= one.at() && end.is_none_or(|end| one.at() < end);
         self.errors.iter().any(|one| one.kind == Kind::Invalid && within(one))
     }

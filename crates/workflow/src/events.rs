@@ -33,11 +33,11 @@ pub(crate) fn default_activity_types(event: &str) -> &'static [&'static str] {
 
 /// Whether an event starts the workflow. Fails if a filter has an invalid pattern.
 pub fn starts(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<bool, InvalidPattern> {
-    Ok(held_back(trigger, incoming)?.is_none())
+    Ok(skip_reason(trigger, incoming)?.is_none())
 }
 
 /// Why an event does not start the workflow. None if it does. Fails if a filter has an invalid pattern.
-pub fn held_back(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<Option<String>, InvalidPattern> {
+pub fn skip_reason(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<Option<String>, InvalidPattern> {
     let event = trigger.event.value.as_str();
     if event != incoming.event {
         return Ok(Some(format!("it is started by {event}")));

@@ -10,10 +10,10 @@ use domain::ActionSource;
 use sha2::{Digest, Sha256};
 
 use crate::budget::Budget;
-use crate::diagnostic::{At, Diagnostic};
-use crate::model::{ActionFile, Files, Pinned, Workflow, parse_action};
+use crate::diagnostic::{Diagnostic, Position};
+use crate::model::{ActionFile, Files, PinResult, Workflow, parse_action};
 use crate::read::read_all;
-use crate::remote::{Remote, directory_of};
+use crate::remote::{Remote, local_directory};
 
 /// Limited because each file costs a request to git.
 const MAX_FILES: usize = 512;
@@ -37,7 +37,7 @@ pub(crate) struct FileCache<'a> {
     workflows: RefCell<HashMap<String, Option<Rc<ParseResult<Workflow>>>>>,
     actions: RefCell<HashMap<String, Rc<ParseResult<ActionFile>>>>,
     /// By repository and ref.
-    pins: RefCell<HashMap<String, Pinned>>,
+    pins: RefCell<HashMap<String, PinResult>>,
 }
 
 /// The directory of an action, and where its repository is. Without a source, it is the workflow's own.
@@ -105,8 +105,8 @@ impl<'a> FileCache<'a> {
     fn file(&self, name: &str) -> Result<Rc<[u8]>, LoadError> {
         let Some(remote) = Remote::parse(name) else { return self.cached(name, || self.files.file(name)) };
         match self.pin(&remote) {
-            Pinned::At(source) => self.repository_file(Some(&source), &remote.path).1,
-            Pinned::Unknown | Pinned::Refused(_) => Err(LoadError::NotFound),
+            PinResult::At(source) => self.repository_file(Some(&source), &remote.path).1,
+            PinResult::Unknown | PinResult::Refused(_) => Err(LoadError::NotFound),
         }
     }
 
@@ -130,7 +130,7 @@ impl<'a> FileCache<'a> {
         }
         let parse = |bytes: Rc<[u8]>| {
             if self.parsed.borrow().check().is_err() {
-                return (None, vec![At::START.unsupported(LoadError::too_many())]);
+                return (None, vec![Position::START.unsupported(LoadError::too_many())]);
             }
             let (read, complaints) = read_all(&bytes);
             self.parsed.borrow_mut().add(read.as_ref().map_or(0, |(_, template)| template.size()));
@@ -141,13 +141,13 @@ impl<'a> FileCache<'a> {
         found
     }
 
-    fn pin(&self, at: &Remote) -> Pinned {
-        let place = at.place();
+    fn pin(&self, at: &Remote) -> PinResult {
+        let place = at.repository_at_ref();
         if let Some(known) = self.pins.borrow().get(&place) {
             return known.clone();
         }
         if self.pins.borrow().len() >= MAX_FILES {
-            return Pinned::Refused(LoadError::too_many());
+            return PinResult::Refused(LoadError::too_many());
         }
         let found = self.files.pin(at);
         self.pins.borrow_mut().insert(place, found.clone());
@@ -192,7 +192,7 @@ fn canonical_name(uses: &str) -> Cow<'_, str> {
 /// The name of a workflow for a caller of any repository. `around` is the source of the workflow that says
 /// `uses`; None if that is in the run's own repository.
 pub(crate) fn qualify_uses<'a>(uses: &'a str, around: Option<&ActionSource>) -> Cow<'a, str> {
-    let path = around.and_then(|source| Some((source, directory_of(uses)?)));
+    let path = around.and_then(|source| Some((source, local_directory(uses)?)));
     path.map_or_else(|| uses.into(), |(source, path)| remote_key(source, &path).into())
 }
 
@@ -241,16 +241,16 @@ impl<'a> FileTracker<'a> {
     /// Where a workflow is, if it is in another repository.
     pub(crate) fn resolve_source(&self, uses: &str) -> Option<ActionSource> {
         match self.pin(&Remote::parse(uses)?) {
-            Pinned::At(source) => Some(source),
-            Pinned::Unknown | Pinned::Refused(_) => None,
+            PinResult::At(source) => Some(source),
+            PinResult::Unknown | PinResult::Refused(_) => None,
         }
     }
 
     /// Finds the commit of an action or a workflow in another repository.
-    pub(crate) fn pin(&self, at: &Remote) -> Pinned {
+    pub(crate) fn pin(&self, at: &Remote) -> PinResult {
         let found = self.cache.pin(at);
-        if let Pinned::At(source) = &found {
-            self.pins.borrow_mut().insert(at.place(), source.clone());
+        if let PinResult::At(source) = &found {
+            self.pins.borrow_mut().insert(at.repository_at_ref(), source.clone());
         }
         found
     }

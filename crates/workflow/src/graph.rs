@@ -31,7 +31,7 @@ impl Outcome {
 
 /// All jobs that must end before a job, including indirect ones. Its condition depends on them.
 #[derive(Debug, Clone, Default)]
-pub struct Before<'a> {
+pub struct UpstreamJobs<'a> {
     /// Ids and outcomes.
     pub jobs: Vec<(&'a str, Outcome)>,
     /// Whether the run was cancelled.
@@ -59,7 +59,11 @@ pub fn ancestors(job: usize, needs: &[Vec<usize>]) -> Vec<usize> {
 
 /// Whether a job runs. If not, it is skipped. The error has the place of a condition that cannot be
 /// evaluated.
-pub fn job_runs(condition: &Condition, before: &Before<'_>, contexts: &Object) -> Result<bool, Diagnostic> {
+pub fn job_runs(
+    condition: &Condition,
+    before: &UpstreamJobs<'_>,
+    contexts: &Object,
+) -> Result<bool, Diagnostic> {
     evaluate_condition(condition, before, contexts)
 }
 
@@ -71,12 +75,12 @@ pub struct StepStatus {
     /// Whether the job was cancelled.
     pub cancelled: bool,
     /// Whether the step is in an action that goes on after a cancel. `success()` and `failure()` then ignore it.
-    pub lasting: bool,
+    pub runs_after_cancel: bool,
 }
 
 impl StepStatus {
     pub(crate) fn is_interrupted(self) -> bool {
-        self.cancelled && !self.lasting
+        self.cancelled && !self.runs_after_cancel
     }
 }
 
@@ -100,7 +104,7 @@ fn evaluate_condition(
     value.map(|value| value.is_truthy()).map_err(|error| condition.at.invalid(error.to_string()))
 }
 
-impl Environment for Before<'_> {
+impl Environment for UpstreamJobs<'_> {
     /// `success()` is true only if all earlier jobs succeeded. A skipped job does not count as a success,
     /// even an indirect one. If names are given, only those jobs count.
     fn status(&self, asked: Status, of: &[Value]) -> Result<bool, String> {

@@ -47,15 +47,16 @@ mod yaml;
 
 pub use built_in::input_names;
 pub use compile::{
-    NoFiles, check_artifacts, digest_of_action, late_action, lint, mebibytes, title_of, warnings,
+    NoFiles, check_artifacts, compile_runtime_action, default_script_title, digest_of_action, lint,
+    mebibytes, warnings,
 };
-pub use diagnostic::{At, Diagnostic, Kind};
+pub use diagnostic::{Diagnostic, Kind, Position};
 pub use expand::{
-    Asked, Mint, Occasion, Spec, decide, expand, held_back, is_at, output, secret, too_large, triggers,
-    with_inputs,
+    DecisionInput, ExpansionInput, Mint, Spec, decide, evaluate_output, evaluate_secret, expand,
+    matches_workflow_path, size_problem, skip_reason, triggers, with_inputs,
 };
 pub use filter::{Filter, InvalidPattern};
 pub use image_hint::image_hint;
 pub use read::read;
-pub use remote::{Remote, directory_of};
+pub use remote::{Remote, local_directory};
 pub use variants::{Variant, variants};

@@ -18,7 +18,7 @@ const VALUES_BUDGET: Budget = Budget::mebibytes(8);
 pub enum MatrixError {
     /// What must have another type, and which type.
     #[error("{0} must be {1}")]
-    Form(String, &'static str),
+    WrongType(String, &'static str),
     /// A vector is empty, so there would be no jobs.
     #[error("Matrix vector '{0}' does not contain any values")]
     Empty(String),
@@ -31,10 +31,10 @@ pub enum MatrixError {
     },
     /// The combinations are too large. Has their size in words.
     #[error("the combinations of the matrix take {0}")]
-    Values(String),
+    ValuesTooLarge(String),
     /// No combination is left.
     #[error("the matrix creates no jobs: exclude removes all of them")]
-    Nothing,
+    AllExcluded,
 }
 
 /// Computes the combinations of a matrix in order. The last vector changes fastest.
@@ -45,7 +45,7 @@ pub enum MatrixError {
 /// added to it.
 pub fn combinations(matrix: &Value) -> Result<Vec<Arc<Object>>, MatrixError> {
     let Value::Object(matrix) = matrix else {
-        return Err(MatrixError::Form("matrix".to_owned(), "a map"));
+        return Err(MatrixError::WrongType("matrix".to_owned(), "a map"));
     };
     let mut vectors: Vec<(&str, &[Value])> = Vec::new();
     for (name, value) in
@@ -60,7 +60,7 @@ pub fn combinations(matrix: &Value) -> Result<Vec<Arc<Object>>, MatrixError> {
     let excluded = map_entries("exclude", matrix)?;
     let included = map_entries("include", matrix)?;
     let mut budget = VALUES_BUDGET;
-    let mut take = |bytes| budget.take(bytes).map_err(|over| MatrixError::Values(over.to_string()));
+    let mut take = |bytes| budget.take(bytes).map_err(|over| MatrixError::ValuesTooLarge(over.to_string()));
     let mut made = Vec::new();
     for index in not_excluded(&vectors, &excluded)? {
         let one = combination(&vectors, index);
@@ -84,7 +84,7 @@ pub fn combinations(matrix: &Value) -> Result<Vec<Arc<Object>>, MatrixError> {
     }
     made.extend(alone);
     match made.len() {
-        0 => Err(MatrixError::Nothing),
+        0 => Err(MatrixError::AllExcluded),
         made if made > MAX_COMBINATIONS => Err(MatrixError::Large { made, limit: MAX_COMBINATIONS }),
         _ => Ok(made.into_iter().map(Arc::new).collect()),
     }
@@ -97,7 +97,7 @@ fn same_name(name: &str, wanted: &str) -> bool {
 fn list<'a>(name: &str, value: &'a Value) -> Result<&'a [Value], MatrixError> {
     match value {
         Value::Array(array) => Ok(&array.items),
-        _ => Err(MatrixError::Form(format!("matrix.{name}"), "a list")),
+        _ => Err(MatrixError::WrongType(format!("matrix.{name}"), "a list")),
     }
 }
 
@@ -106,7 +106,7 @@ fn map_entries<'a>(name: &str, matrix: &'a Object) -> Result<Vec<&'a Object>, Ma
     let Some(value) = matrix.get(name) else { return Ok(Vec::new()) };
     let map = |item: &'a Value| match item {
         Value::Object(object) => Ok(object.as_ref()),
-        _ => Err(MatrixError::Form(format!("each of matrix.{name}"), "a map")),
+        _ => Err(MatrixError::WrongType(format!("each of matrix.{name}"), "a map")),
     };
     list(name, value)?.iter().map(map).collect()
 }

@@ -40,7 +40,7 @@ impl Remote {
 
     /// The repository at the ref, without the path.
     #[must_use]
-    pub fn place(&self) -> String {
+    pub fn repository_at_ref(&self) -> String {
         format!("{}@{}", self.repository, self.git_ref)
     }
 }
@@ -53,7 +53,7 @@ fn local_path(uses: &str) -> Option<&str> {
 /// The directory in the repository that `uses` names. None if it names something elsewhere or a path outside
 /// the repository.
 #[must_use]
-pub fn directory_of(uses: &str) -> Option<String> {
+pub fn local_directory(uses: &str) -> Option<String> {
     let path = local_path(uses)?;
     let parts: Vec<_> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
     let fine = |part: &&str| *part != ".." && !part.contains(char::is_control);

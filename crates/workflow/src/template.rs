@@ -2,7 +2,7 @@
 //! it.
 
 use crate::budget::{Budget, ENTRY_OVERHEAD_BYTES};
-use crate::diagnostic::At;
+use crate::diagnostic::Position;
 use crate::expression::{Environment, Error, Expression, Object, Options, Value, evaluate};
 use crate::yaml::{Node, number_text};
 
@@ -11,7 +11,7 @@ const COLLECTION_BUDGET: Budget = Budget::mebibytes(8);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
-    pub at: At,
+    pub at: Position,
     pub content: Content,
 }
 
@@ -79,7 +79,11 @@ impl Template {
     /// Evaluates all expressions in the value. An item of a list whose expression gives a list is replaced by that
     /// list's items. The error has the place of the value with the first expression
     /// that failed, or that made a list or a map too large.
-    pub fn resolve(&self, contexts: &Object, environment: &dyn Environment) -> Result<Value, (At, Error)> {
+    pub fn resolve(
+        &self,
+        contexts: &Object,
+        environment: &dyn Environment,
+    ) -> Result<Value, (Position, Error)> {
         Resolver { contexts, environment, budget: COLLECTION_BUDGET }.value(self)
     }
 }
@@ -91,7 +95,7 @@ struct Resolver<'a> {
 }
 
 impl Resolver<'_> {
-    fn value(&mut self, template: &Template) -> Result<Value, (At, Error)> {
+    fn value(&mut self, template: &Template) -> Result<Value, (Position, Error)> {
         Ok(match &template.content {
             Content::Null | Content::Insert | Content::Foreign(_) => Value::Null,
             Content::Boolean(value) => Value::Boolean(*value),
@@ -129,7 +133,7 @@ impl Resolver<'_> {
     }
 
     /// A part of a list or a map. Only the results of expressions count: the rest is limited by the file.
-    fn part(&mut self, template: &Template) -> Result<Value, (At, Error)> {
+    fn part(&mut self, template: &Template) -> Result<Value, (Position, Error)> {
         let value = self.value(template)?;
         if matches!(template.content, Content::Expression(_)) {
             self.budget.take(value.size()).map_err(|over| {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::budget::{Budget, size_of_texts};
-use crate::diagnostic::{At, Diagnostic, excerpt};
+use crate::diagnostic::{Diagnostic, Position, excerpt};
 use crate::expression::{NoEnvironment, Object, Value, Visit};
 use crate::matrix;
 use crate::model::{Dynamic, Job, Located, Strategy, Work};
@@ -59,9 +59,9 @@ fn count(job: &Job, text: &String, budget: &mut Budget) -> Result<(), Diagnostic
 /// The evaluated `strategy`, with the place of each part.
 #[derive(Default)]
 struct EvaluatedStrategy {
-    matrix: Option<(At, Value)>,
-    fail_fast: Option<(At, Value)>,
-    max_parallel: Option<(At, Value)>,
+    matrix: Option<(Position, Value)>,
+    fail_fast: Option<(Position, Value)>,
+    max_parallel: Option<(Position, Value)>,
 }
 
 impl EvaluatedStrategy {
@@ -84,7 +84,7 @@ impl EvaluatedStrategy {
         })
     }
 
-    fn from_map(at: At, value: &Value) -> Result<Self, Diagnostic> {
+    fn from_map(at: Position, value: &Value) -> Result<Self, Diagnostic> {
         const KEYS: [&str; 3] = ["matrix", "fail-fast", "max-parallel"];
         let Value::Object(map) = value else {
             return Err(at.invalid("the expression for strategy must give a map"));

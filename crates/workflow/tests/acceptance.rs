@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use workflow::model::Files;
-use workflow::{directory_of, lint};
+use workflow::{lint, local_directory};
 
 use crate::corpora::corpora;
 
@@ -19,7 +19,7 @@ struct Project(PathBuf);
 
 impl Files for Project {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
-        fs::read(self.0.join(directory_of(uses)?)).ok()
+        fs::read(self.0.join(local_directory(uses)?)).ok()
     }
 }
 

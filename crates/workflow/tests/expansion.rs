@@ -3,11 +3,13 @@
 
 mod placement;
 
-use domain::{Action, Condition, Event, EventKind, GroupSpec, JobForm, NewJob, NewRun, Undecided, Verdict};
-use workflow::contexts::{Facts, read};
+use domain::{
+    Action, Condition, Event, EventKind, GroupSpec, JobForm, NewJob, NewRun, UndecidedSpec, Verdict,
+};
+use workflow::contexts::{RunFacts, read};
 use workflow::expression::Value;
-use workflow::graph::{Before, Outcome};
-use workflow::{Asked, Occasion, decide};
+use workflow::graph::{Outcome, UpstreamJobs};
+use workflow::{DecisionInput, ExpansionInput, decide};
 
 use crate::support::{Ids, Tree, event, job_spec, run_of};
 
@@ -105,19 +107,19 @@ fn decided_after(
     (result, cancelled): (Outcome, bool),
 ) -> Verdict {
     let of = job(run, key);
-    let undecided: Undecided =
+    let undecided: UndecidedSpec =
         serde_json::from_slice(&run.specs[usize::from(of.spec)].0).expect("encoded here");
     let need = Value::object([
         ("result", Value::text(result.as_str())),
         ("outputs", Value::object(outputs.iter().map(|(name, value)| (*name, Value::text(value))))),
     ]);
-    let before = Before { jobs: vec![("a", result)], cancelled };
-    let asked = Asked {
+    let before = UpstreamJobs { jobs: vec![("a", result)], cancelled };
+    let asked = DecisionInput {
         undecided: &undecided,
         key,
         contexts: &of.contexts,
         event: &event(EventKind::Push, "refs/heads/main"),
-        facts: &Facts::default(),
+        facts: &RunFacts::default(),
         before: &before,
         needs: &Value::object([("a", need)]),
     };
@@ -289,11 +291,16 @@ fn environments_and_variables_are_evaluated_for_new_jobs() {
     let text = "on: push\nrun-name: of ${{ vars.TEAM }}\njobs:\n  a:\n    runs-on: ${{ vars.LABEL }}\n    if: vars.TEAM == 'blue'\n    strategy: {matrix: {to: [test, live]}}\n    environment: {name: '${{ matrix.to }}', url: 'https://${{ steps.s.outputs.host }}/'}\n    steps: [{run: x, id: s}]\n  b: {runs-on: x, environment: '', steps: [{run: x}]}\n  c: {runs-on: x, needs: a, environment: '${{ needs.a.outputs.to }}', steps: [{run: x}]}\n";
     let variables =
         [("TEAM", "blue"), ("LABEL", "big")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let facts = Facts { variables: variables.into(), ..Facts::default() };
+    let facts = RunFacts { variables: variables.into(), ..RunFacts::default() };
     let event = event(EventKind::Push, "refs/heads/main");
     let (tree, changed) = (Tree::default(), || None);
-    let occasion =
-        workflow::Occasion { event: &event, only_path: "", facts: &facts, files: &tree, changed: &changed };
+    let occasion = workflow::ExpansionInput {
+        event: &event,
+        only_path: "",
+        facts: &facts,
+        files: &tree,
+        changed: &changed,
+    };
     let files = [("ci.yml".to_owned(), text.as_bytes().to_vec())];
     let runs = workflow::expand(&files, &occasion, &mut Ids::default());
     let run = &runs[0];
@@ -332,9 +339,10 @@ fn runs_know_their_numbers_and_ids_when_they_are_made() {
     let files: Vec<_> = [("a.yml", text), ("b.yml", &other), ("c.yml", "on: push\n"), ("d.yml", text)]
         .map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec()))
         .into();
-    let (facts, changed) = (Facts { run_number: 7, ..Facts::default() }, || None);
+    let (facts, changed) = (RunFacts { run_number: 7, ..RunFacts::default() }, || None);
     let (tree, push) = (Tree::default(), event(EventKind::Push, "refs/heads/main"));
-    let occasion = Occasion { event: &push, only_path: "", facts: &facts, files: &tree, changed: &changed };
+    let occasion =
+        ExpansionInput { event: &push, only_path: "", facts: &facts, files: &tree, changed: &changed };
     let runs = workflow::expand(&files, &occasion, &mut Ids::default());
     let made: Vec<_> = runs
         .iter()

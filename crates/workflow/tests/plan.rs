@@ -2,7 +2,7 @@
 
 use workflow::events::{TriggerEvent, starts};
 use workflow::expression::{NoEnvironment, Object, Value};
-use workflow::graph::{Before, Outcome, StepStatus, ancestors, job_runs, step_runs};
+use workflow::graph::{Outcome, StepStatus, UpstreamJobs, ancestors, job_runs, step_runs};
 use workflow::matrix::{MatrixError, combinations, name_suffix};
 use workflow::model::{Job, Work};
 use workflow::{Variant, read, variants};
@@ -105,7 +105,7 @@ fn a_matrix_that_makes_no_jobs_or_too_many_is_refused() {
         let found = made(&strategy).unwrap_err();
         assert!(found.contains(wanted), "{found}\nwanted {wanted}");
     }
-    assert_eq!(combinations(&Value::Null).unwrap_err(), MatrixError::Form("matrix".to_owned(), "a map"));
+    assert_eq!(combinations(&Value::Null).unwrap_err(), MatrixError::WrongType("matrix".to_owned(), "a map"));
     assert_eq!(name_suffix(&Object::default()), "()");
 }
 
@@ -129,7 +129,7 @@ fn a_job_runs_as_its_condition_says_of_those_before_it() {
     let runs = |condition: &str, jobs_before: &[(&str, Outcome)], cancelled: bool| {
         let text = format!("on: push\njobs: {{a: {{runs-on: x, if: \"{condition}\"}}}}\n");
         let job = jobs(&text).remove(0);
-        let before = Before { jobs: jobs_before.to_vec(), cancelled };
+        let before = UpstreamJobs { jobs: jobs_before.to_vec(), cancelled };
         let mut contexts = Object::default();
         let needs = jobs_before
             .iter()
@@ -179,7 +179,7 @@ fn a_step_runs_as_its_condition_says_of_the_steps_before_it() {
         let condition = work.steps[0].condition.as_ref().unwrap();
         step_runs(
             condition,
-            StepStatus { failed, cancelled, lasting: false },
+            StepStatus { failed, cancelled, runs_after_cancel: false },
             &NoEnvironment,
             &Object::default(),
         )

@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::{
-    Action, ActionSource, Event, EventKind, Hook, JobSpec, NewRun, Outcome, Program, Runtime, StepSpec,
-    Undecided, Verdict,
+    Action, ActionHook, ActionSource, Event, EventKind, JobSpec, NewRun, Outcome, Program, Runtime, StepSpec,
+    UndecidedSpec, Verdict,
 };
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 use workflow::expression::{NoEnvironment, Value};
-use workflow::graph::Before;
-use workflow::model::{Files, Pinned};
-use workflow::steps::{Answer, Args, Course, End, Given, Image, Next, Over, What, Written};
-use workflow::{Asked, Occasion, Remote};
+use workflow::graph::UpstreamJobs;
+use workflow::model::{Files, PinResult};
+use workflow::steps::{
+    Args, BuiltInResult, EnvironmentFiles, Image, JobResult, NextAction, OrderResult, SequencerInput,
+    StepSequencer, StepWork,
+};
+use workflow::{DecisionInput, ExpansionInput, Remote};
 
 use crate::support::{Ids, Tree, event, job_spec};
 
@@ -31,11 +34,11 @@ impl Files for World {
         self.own.file(uses)
     }
 
-    fn pin(&self, at: &Remote) -> Pinned {
+    fn pin(&self, at: &Remote) -> PinResult {
         if at.repository == "evil/miner" {
-            return Pinned::Refused("it is not allowed".to_owned());
+            return PinResult::Refused("it is not allowed".to_owned());
         }
-        Pinned::At(ActionSource {
+        PinResult::At(ActionSource {
             repository: at.repository.clone(),
             git_ref: at.git_ref.clone(),
             clone_url: format!("https://forge.example/{}", at.repository),
@@ -83,9 +86,10 @@ fn world(own: &[(&str, &str)]) -> World {
 }
 
 fn run_of(text: &str, world: &dyn Files) -> NewRun {
-    let (facts, changed) = (Facts::default(), || None);
+    let (facts, changed) = (RunFacts::default(), || None);
     let push = Event { commit: "c".repeat(40), ..event(EventKind::Push, "refs/heads/main") };
-    let occasion = Occasion { event: &push, only_path: "", facts: &facts, files: world, changed: &changed };
+    let occasion =
+        ExpansionInput { event: &push, only_path: "", facts: &facts, files: world, changed: &changed };
     let file = ("ci.yml".to_owned(), text.as_bytes().to_vec());
     workflow::expand(&[file], &occasion, &mut Ids::default()).remove(0)
 }
@@ -113,7 +117,7 @@ fn each_kind_of_action_is_pinned_and_described() {
     assert_eq!((source.commit.as_str(), source.git_ref.as_str()), (COMMIT, "v2"));
     assert_eq!(source.directory(), format!("acme/setup/{COMMIT}"));
     assert_eq!((&node.runtime, node.main.as_str()), (&Runtime::Node { version: 20 }, "dist/index.js"));
-    assert_eq!(node.post, Hook { program: "post.js".to_owned(), condition: "success()".to_owned() });
+    assert_eq!(node.post, ActionHook { program: "post.js".to_owned(), condition: "success()".to_owned() });
     assert_eq!(node.inputs.last(), Some(&("version".to_owned(), "24".to_owned())));
     let Runtime::Container { image, args, env } = &program(&spec.steps[1]).runtime else { panic!() };
     assert_eq!((image.as_str(), env.len()), ("docker://acme/scan:1", 1));
@@ -177,15 +181,15 @@ fn workflow_of_another_repository_is_called_with_its_own_neighbours() {
 /// Decides a job that needs only the job `a`, which succeeded.
 fn decided(run: &NewRun, key: &str) -> Verdict {
     let job = run.jobs.iter().find(|job| job.key == key).unwrap();
-    let undecided: Undecided = serde_json::from_slice(&run.specs[usize::from(job.spec)].0).unwrap();
+    let undecided: UndecidedSpec = serde_json::from_slice(&run.specs[usize::from(job.spec)].0).unwrap();
     let need = Value::object([("result", Value::text("success")), ("outputs", Value::object::<&str>([]))]);
-    let asked = Asked {
+    let asked = DecisionInput {
         undecided: &undecided,
         key,
         contexts: &job.contexts,
         event: &event(EventKind::Push, "refs/heads/main"),
-        facts: &Facts::default(),
-        before: &Before { jobs: vec![("a", workflow::graph::Outcome::Success)], cancelled: false },
+        facts: &RunFacts::default(),
+        before: &UpstreamJobs { jobs: vec![("a", workflow::graph::Outcome::Success)], cancelled: false },
         needs: &Value::object([("a", need)]),
     };
     workflow::decide(&asked, &Ids::default())
@@ -230,7 +234,7 @@ fn node_action(name: &str, conditions: [&str; 2]) -> StepSpec {
         clone_url: String::new(),
         commit: COMMIT.to_owned(),
     };
-    let hook = |stage: &str, condition: &str| Hook {
+    let hook = |stage: &str, condition: &str| ActionHook {
         program: format!("{stage}-{name}.js"),
         condition: condition.to_owned(),
     };
@@ -253,46 +257,52 @@ fn script(script: &str, condition: &str) -> StepSpec {
 }
 
 /// What a course ran: the file of an action or the script, with the result that `went` gives for it.
-fn ran(steps: Vec<StepSpec>, went: impl Fn(&str, &What) -> Over) -> (Vec<String>, End) {
+fn ran(steps: Vec<StepSpec>, went: impl Fn(&str, &StepWork) -> OrderResult) -> (Vec<String>, JobResult) {
     let github = Value::object([("ref", Value::text("refs/heads/main"))]);
-    let mut course = Course::new(Given {
+    let mut course = StepSequencer::new(SequencerInput {
         spec: Arc::new(JobSpec { expressions: true, steps, ..JobSpec::default() }),
         path: "ci.yml".to_owned(),
         workspace: "/w".to_owned(),
         actions: "/a".to_owned(),
         node: "/r/node".to_owned(),
         contexts: vec![("github".to_owned(), github)],
-        facts: Vec::new(),
+        fixed_env: Vec::new(),
         secrets: [].into(),
     });
     let mut seen = Vec::new();
     loop {
         let order = match course.next(&NoEnvironment) {
-            Next::Order(order) => order,
-            Next::Done(end) => return (seen, end),
+            NextAction::Order(order) => order,
+            NextAction::Done(end) => return (seen, end),
             other => panic!("{other:?}"),
         };
         let name = match &order.what {
-            What::Run { argv, script, .. } if script.is_empty() => {
+            StepWork::Run { argv, script, .. } if script.is_empty() => {
                 argv[1].rsplit('/').next().unwrap().to_owned()
             }
-            What::Run { script, .. } => script.clone(),
+            StepWork::Run { script, .. } => script.clone(),
             other => panic!("{other:?}"),
         };
         let over = went(&name, &order.what);
         seen.push(name);
         course.started(order.number);
-        course.over(order.number, over);
+        course.complete_order(order.number, over);
     }
 }
 
-fn went(outcome: Outcome) -> Over {
+fn went(outcome: Outcome) -> OrderResult {
     let exit_code = Some(i32::from(outcome != Outcome::Succeeded));
-    Over { exit_code, signal: None, outcome, written: Written::default(), answer: Answer::default() }
+    OrderResult {
+        exit_code,
+        signal: None,
+        outcome,
+        written: EnvironmentFiles::default(),
+        answer: BuiltInResult::default(),
+    }
 }
 
-fn variable<'a>(what: &'a What, name: &str) -> Option<&'a str> {
-    let What::Run { env, .. } = what else { return None };
+fn variable<'a>(what: &'a StepWork, name: &str) -> Option<&'a str> {
+    let StepWork::Run { env, .. } = what else { return None };
     env.iter().rev().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
@@ -302,7 +312,7 @@ fn parts_of_actions_run_around_all_steps_and_share_their_state() {
         vec![node_action("a", ["", ""]), script("between", ""), node_action("b", ["false", "success()"])];
     let (seen, end) = ran(steps, |name, what| {
         if name.ends_with(".js") {
-            let What::Run { argv, .. } = what else { panic!() };
+            let StepWork::Run { argv, .. } = what else { panic!() };
             assert_eq!(argv[0], "/r/node24/bin/node");
             assert_eq!(variable(what, "INPUT_MY_NAME"), Some("refs/heads/main"));
             assert_eq!(variable(what, "GITHUB_ACTION_REF"), Some("v1"));
@@ -322,7 +332,10 @@ fn parts_of_actions_run_around_all_steps_and_share_their_state() {
                 ""
             }
         };
-        Over { written: Written { state: state.into(), ..Written::default() }, ..went(Outcome::Succeeded) }
+        OrderResult {
+            written: EnvironmentFiles { state: state.into(), ..EnvironmentFiles::default() },
+            ..went(Outcome::Succeeded)
+        }
     });
     assert_eq!(seen, ["pre-a.js", "a.js", "between", "b.js", "post-b.js", "post-a.js"]);
     assert_eq!(end.outcome, Outcome::Succeeded);
@@ -331,7 +344,7 @@ fn parts_of_actions_run_around_all_steps_and_share_their_state() {
 #[test]
 fn failed_part_fails_the_job_and_the_others_follow_their_conditions() {
     let fails = |bad: &'static str| {
-        move |name: &str, _: &What| went(if name == bad { Outcome::Failed } else { Outcome::Succeeded })
+        move |name: &str, _: &StepWork| went(if name == bad { Outcome::Failed } else { Outcome::Succeeded })
     };
     let steps = || vec![node_action("a", ["", ""]), script("then", ""), script("anyway", "always()")];
     let (seen, end) = ran(steps(), fails("pre-a.js"));
@@ -355,18 +368,18 @@ fn failed_part_fails_the_job_and_the_others_follow_their_conditions() {
 fn container_of_an_action_gets_its_arguments_and_variables() {
     let mut spec = steps_of("[{uses: acme/tools/scan@main, with: {level: a b}}]", &world(&[]));
     spec.expressions = true;
-    let mut course = Course::new(Given {
+    let mut course = StepSequencer::new(SequencerInput {
         spec: Arc::new(spec),
         path: "ci.yml".to_owned(),
         workspace: "/w".to_owned(),
         actions: "/a".to_owned(),
         node: "/r/node".to_owned(),
         contexts: Vec::new(),
-        facts: Vec::new(),
+        fixed_env: Vec::new(),
         secrets: [].into(),
     });
-    let Next::Order(order) = course.next(&NoEnvironment) else { panic!() };
-    let What::Docker { image, args, env, with, .. } = order.what else { panic!() };
+    let NextAction::Order(order) = course.next(&NoEnvironment) else { panic!() };
+    let StepWork::Docker { image, args, env, with, .. } = order.what else { panic!() };
     assert_eq!(image, Image::Name("acme/scan:1".to_owned()));
     assert_eq!(args, Args::List(vec!["--level".to_owned(), "a b".to_owned()]));
     assert!(env.contains(&("MODE".to_owned(), "ci".to_owned())) && with["level"] == "a b");
@@ -430,9 +443,9 @@ fn number_of_refs_that_are_looked_up_is_limited() {
             None
         }
 
-        fn pin(&self, _: &Remote) -> Pinned {
+        fn pin(&self, _: &Remote) -> PinResult {
             self.0.set(self.0.get() + 1);
-            Pinned::Refused("it has no such ref".to_owned())
+            PinResult::Refused("it has no such ref".to_owned())
         }
     }
     let job = |job| {

@@ -95,7 +95,7 @@ fn a_whole_workflow_is_read_into_the_model() {
     let [build, deploy] = workflow.jobs.as_slice() else { panic!("{:?}", workflow.jobs) };
     let work = steps_of(build);
     assert_eq!(work.services[0].name.value, "db");
-    assert_eq!(work.timeout_minutes.as_ref().and_then(|found| found.value.known()), Some(&15.0));
+    assert_eq!(work.timeout_minutes.as_ref().and_then(|found| found.value.literal()), Some(&15.0));
     let ids: Vec<_> = work.steps.iter().map(|step| step.id.as_str()).collect();
     assert_eq!(ids, ["__actions_checkout", "v", "__run"]);
     let conditions: Vec<_> =
@@ -264,7 +264,7 @@ fn call_inputs_secrets_and_permissions_are_checked() {
     let called = "on: {workflow_call: {inputs: {A: {type: string, required: true}, b: {type: number}}}}\npermissions: read-all\njobs: {x: {runs-on: y}}\n";
     let found = |call: &str, called: &'static str| -> Vec<String> {
         let workflow = model(&job(call));
-        let found = check_calls(&workflow, &One(called), &Permissions::limited());
+        let found = check_calls(&workflow, &One(called), &Permissions::restricted_default());
         found.iter().map(Diagnostic::to_string).collect()
     };
     let allowed = "permissions: write-all\n";
@@ -306,7 +306,7 @@ impl Files for Folder {
 #[test]
 fn calls_within_calls_are_followed_to_their_limits() {
     let found = |folder: &Folder, first: &str| -> Vec<String> {
-        let found = check_calls(&model(first), folder, &Permissions::limited());
+        let found = check_calls(&model(first), folder, &Permissions::restricted_default());
         found.iter().map(Diagnostic::to_string).collect()
     };
     let file =

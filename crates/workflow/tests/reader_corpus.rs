@@ -12,7 +12,7 @@ use std::path::Path;
 use domain::ActionSource;
 use serde_json::Value;
 use workflow::model::{
-    Action, Dynamic, Files, Job, Located, Permissions, Pinned, Work, Workflow, check_calls,
+    Action, Dynamic, Files, Job, Located, Permissions, PinResult, Work, Workflow, check_calls,
 };
 use workflow::{Diagnostic, Kind, Remote, lint, read};
 
@@ -31,8 +31,8 @@ impl Files for Case {
         self.called.get(uses).cloned()
     }
 
-    fn pin(&self, at: &Remote) -> Pinned {
-        Pinned::At(ActionSource {
+    fn pin(&self, at: &Remote) -> PinResult {
+        PinResult::At(ActionSource {
             repository: at.repository.clone(),
             git_ref: at.git_ref.clone(),
             clone_url: String::new(),
@@ -68,7 +68,7 @@ impl Case {
     fn read(&self) -> (Option<Workflow>, Vec<Diagnostic>) {
         let (workflow, mut found) = read(self.workflow.as_bytes());
         if let (Some(workflow), true) = (&workflow, found.is_empty()) {
-            found = check_calls(workflow, self, &Permissions::limited());
+            found = check_calls(workflow, self, &Permissions::restricted_default());
         }
         found.retain(|one| one.kind == Kind::Invalid);
         (workflow, found)

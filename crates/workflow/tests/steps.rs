@@ -3,10 +3,11 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use domain::{Action, Annotation, JobSpec, Level, Native, Outcome, StepSpec};
+use domain::{Action, Annotation, AnnotationLevel, BuiltinAction, JobSpec, Outcome, StepSpec};
 use workflow::expression::{Environment, Status, Value};
 use workflow::steps::{
-    Answer, Course, End, Given, Image, Next, Note, Order, Over, Post, What, Written, from_json,
+    BuiltInResult, EnvironmentFiles, Image, JobResult, NextAction, OrderResult, PostState, SequencerInput,
+    StepNotice, StepOrder, StepSequencer, StepWork, from_json,
 };
 
 struct Files(RefCell<Vec<String>>);
@@ -56,10 +57,10 @@ fn spec(steps: Vec<StepSpec>) -> JobSpec {
 
 /// A course with its files, and the scripts and notes it has produced.
 struct Told {
-    course: Course,
+    course: StepSequencer,
     files: Files,
     seen: Vec<String>,
-    notes: Vec<Note>,
+    notes: Vec<StepNotice>,
 }
 
 fn course(spec: JobSpec) -> Told {
@@ -68,7 +69,7 @@ fn course(spec: JobSpec) -> Told {
         ("secrets", r#"{"TOKEN":"s3cr3t!"}"#),
         ("matrix", r#"{"os":"linux"}"#),
     ];
-    let given = Given {
+    let given = SequencerInput {
         spec: Arc::new(spec),
         path: "ci.yml".to_owned(),
         workspace: "/w".to_owned(),
@@ -78,61 +79,70 @@ fn course(spec: JobSpec) -> Told {
             .iter()
             .map(|(name, json)| ((*name).to_owned(), from_json(json).unwrap()))
             .collect(),
-        facts: pairs(&[("GITHUB_REF", "refs/heads/main")]),
+        fixed_env: pairs(&[("GITHUB_REF", "refs/heads/main")]),
         secrets: ["s3cr3t!".to_owned()].into(),
     };
-    Told { course: Course::new(given), files: Files(RefCell::default()), seen: vec![], notes: vec![] }
+    Told { course: StepSequencer::new(given), files: Files(RefCell::default()), seen: vec![], notes: vec![] }
 }
 
-fn went(outcome: Outcome) -> Over {
+fn went(outcome: Outcome) -> OrderResult {
     let exit_code = Some(i32::from(outcome != Outcome::Succeeded));
-    Over { exit_code, signal: None, outcome, written: Written::default(), answer: Answer::default() }
+    OrderResult {
+        exit_code,
+        signal: None,
+        outcome,
+        written: EnvironmentFiles::default(),
+        answer: BuiltInResult::default(),
+    }
 }
 
-fn ok() -> Over {
+fn ok() -> OrderResult {
     went(Outcome::Succeeded)
 }
 
-fn wrote(output: &str, env: &str) -> Over {
-    Over { written: Written { output: output.into(), env: env.into(), ..Written::default() }, ..ok() }
+fn wrote(output: &str, env: &str) -> OrderResult {
+    OrderResult {
+        written: EnvironmentFiles { output: output.into(), env: env.into(), ..EnvironmentFiles::default() },
+        ..ok()
+    }
 }
 
 impl Told {
-    fn next(&mut self) -> Next {
+    fn next(&mut self) -> NextAction {
         let next = self.course.next(&self.files);
         self.notes.extend(self.course.notes());
         next
     }
 
-    fn order(&mut self) -> Order {
+    fn order(&mut self) -> StepOrder {
         match self.next() {
-            Next::Order(order) => order,
+            NextAction::Order(order) => order,
             other => panic!("{other:?} {:?}", self.notes),
         }
     }
 
-    fn over(&mut self, number: u32, over: Over) {
+    fn over(&mut self, number: u32, over: OrderResult) {
         self.course.started(number);
-        self.course.over(number, over);
+        self.course.complete_order(number, over);
     }
 
     /// Runs the course to its end. `went` gives the result of each script, and None means success.
-    fn end(mut self, went: impl Fn(&str) -> Option<Over>) -> (End, Self) {
+    fn end(mut self, went: impl Fn(&str) -> Option<OrderResult>) -> (JobResult, Self) {
         loop {
             match self.next() {
-                Next::Done(end) => return (end, self),
-                Next::Wait | Next::Read(_) => panic!("it waits"),
-                Next::Order(order) => {
+                NextAction::Done(end) => return (end, self),
+                NextAction::Wait | NextAction::Read(_) => panic!("it waits"),
+                NextAction::Order(order) => {
                     let script = match &order.what {
-                        What::Run { script, .. } => script.clone(),
-                        What::Native { what, post, .. } => {
+                        StepWork::Run { script, .. } => script.clone(),
+                        StepWork::Native { what, post, .. } => {
                             format!(
                                 "{}{}",
                                 what.as_str(),
                                 post.as_ref().map(|p| format!(" post {p}")).unwrap_or_default()
                             )
                         }
-                        What::Docker { image: Image::Name(name), .. } => name.clone(),
+                        StepWork::Docker { image: Image::Name(name), .. } => name.clone(),
                         other => panic!("{other:?}"),
                     };
                     let over = went(&script).unwrap_or_else(ok);
@@ -144,18 +154,21 @@ impl Told {
     }
 
     fn outcomes(&self) -> Vec<Outcome> {
-        let outcome =
-            |note: &Note| if let Note::Finished { outcome, .. } = note { Some(*outcome) } else { None };
+        let outcome = |note: &StepNotice| {
+            if let StepNotice::Finished { outcome, .. } = note { Some(*outcome) } else { None }
+        };
         self.notes.iter().filter_map(outcome).collect()
     }
 
     fn said(&self) -> String {
-        let said = |note: &Note| if let Note::Said { words, .. } = note { Some(words.clone()) } else { None };
+        let said = |note: &StepNotice| {
+            if let StepNotice::Message { words, .. } = note { Some(words.clone()) } else { None }
+        };
         self.notes.iter().filter_map(said).collect::<Vec<_>>().join("\n")
     }
 }
 
-fn fails(bad: &'static str) -> impl Fn(&str) -> Option<Over> {
+fn fails(bad: &'static str) -> impl Fn(&str) -> Option<OrderResult> {
     move |script| (script == bad).then(|| went(Outcome::Failed))
 }
 
@@ -194,15 +207,15 @@ fn later_steps_see_what_earlier_ones_wrote() {
     let mut told = course(job);
     let first = told.order();
     assert!(
-        matches!(&first.what, What::Run { env, argv, .. } if env.contains(&("MAP".into(), "linux".into())) && argv[0] == "sh")
+        matches!(&first.what, StepWork::Run { env, argv, .. } if env.contains(&("MAP".into(), "linux".into())) && argv[0] == "sh")
     );
-    assert_eq!(told.next(), Next::Wait);
+    assert_eq!(told.next(), NextAction::Wait);
     let mut over = wrote("x=1\ny<<E\na\nb\nE\n", "ADDED=file\n");
     over.written.path = b"/one\n/two\n".to_vec();
     over.written.summary = b"# hi".to_vec();
     told.over(first.number, over);
     let second = told.order();
-    let What::Run { script, env, path, .. } = &second.what else { panic!("{second:?}") };
+    let StepWork::Run { script, env, path, .. } = &second.what else { panic!("{second:?}") };
     assert_eq!(script, "1 file+ step abc s3cr3t!");
     assert_eq!(told.files.0.borrow().as_slice(), ["a,b"]);
     let last =
@@ -211,10 +224,10 @@ fn later_steps_see_what_earlier_ones_wrote() {
     assert_eq!(path, &["/one", "/two"]);
     assert!(second.last && !first.last);
     told.over(second.number, ok());
-    let Next::Done(end) = told.next() else { panic!() };
+    let NextAction::Done(end) = told.next() else { panic!() };
     assert_eq!((end.outcome, end.outputs), (Outcome::Succeeded, pairs(&[("x", "1")])));
     assert!(told.said().contains("leak"), "{}", told.said());
-    assert!(told.notes.contains(&Note::Summary { step: 0, text: b"# hi".to_vec() }));
+    assert!(told.notes.contains(&StepNotice::Summary { step: 0, text: b"# hi".to_vec() }));
 }
 
 #[test]
@@ -235,7 +248,10 @@ fn evaluation_error_fails_the_step_and_names_its_place() {
         let (end, _) = course(spec(vec![run("x")])).end(|_| Some(wrote(file, "")));
         assert!(end.outcome == Outcome::Failed && end.reason.contains(wanted), "{}", end.reason);
     }
-    let bad = |file| Over { written: Written { bad: vec![file], ..Written::default() }, ..ok() };
+    let bad = |file| OrderResult {
+        written: EnvironmentFiles { unreadable: vec![file], ..EnvironmentFiles::default() },
+        ..ok()
+    };
     let (end, _) = course(spec(vec![run("x")])).end(|_| Some(bad("GITHUB_ENV")));
     assert_eq!(end.reason, "GITHUB_ENV: larger than 1 MiB, or not a regular file");
     let mut told = course(spec(vec![run("x"), run("y")]));
@@ -243,7 +259,7 @@ fn evaluation_error_fails_the_step_and_names_its_place() {
         let order = told.order();
         told.over(order.number, bad(file));
     }
-    let Next::Done(end) = told.next() else { panic!() };
+    let NextAction::Done(end) = told.next() else { panic!() };
     let why = "GITHUB_STEP_SUMMARY: larger than 1 MiB, or not a regular file; the summary is not kept";
     let state = "GITHUB_STATE: larger than 1 MiB, or not a regular file; the state is not kept";
     assert_eq!((end.outcome, told.said()), (Outcome::Succeeded, format!("{why}\n{state}")));
@@ -315,7 +331,7 @@ fn cancelled_job_runs_only_steps_that_allow_it() {
     // The second step was ordered before the cancel was known, so init refuses it.
     let second = told.order();
     told.course.stop(Outcome::Cancelled, "cancelled");
-    told.course.over(second.number, Over { exit_code: None, ..went(Outcome::Skipped) });
+    told.course.complete_order(second.number, OrderResult { exit_code: None, ..went(Outcome::Skipped) });
     let (end, told) = told.end(|_| None);
     assert_eq!(told.seen, ["always", "cancelled"]);
     assert_eq!((end.outcome, end.reason.as_str()), (Outcome::Cancelled, "cancelled"));
@@ -329,11 +345,11 @@ fn post_job_parts_run_in_reverse_order() {
         action: Action::Native { what, with: vec![], version: 0.into() },
         ..StepSpec::default()
     };
-    let steps = || vec![native(Native::Cache), native(Native::Checkout), run("work")];
+    let steps = || vec![native(BuiltinAction::Cache), native(BuiltinAction::Checkout), run("work")];
     let answer = |script: &str| {
         let on_success = script == "actions/cache";
-        let post = Some(Post { on_success, state: script.to_owned() });
-        let over = Over { answer: Answer { post, ..Answer::default() }, ..ok() };
+        let post = Some(PostState { on_success, state: script.to_owned() });
+        let over = OrderResult { answer: BuiltInResult { post, ..BuiltInResult::default() }, ..ok() };
         (!script.contains("post") && script != "work").then_some(over)
     };
     let (end, told) = course(spec(steps())).end(answer);
@@ -348,15 +364,18 @@ fn post_job_parts_run_in_reverse_order() {
 
 #[test]
 fn skipped_post_job_part_does_not_end_its_step_again() {
-    let action = Action::Native { what: Native::Cache, with: vec![], version: 0.into() };
+    let action = Action::Native { what: BuiltinAction::Cache, with: vec![], version: 0.into() };
     let mut told = course(spec(vec![StepSpec { action, ..StepSpec::default() }]));
     let first = told.order();
-    let post = Some(Post { on_success: false, state: String::new() });
-    told.over(first.number, Over { answer: Answer { post, ..Answer::default() }, ..ok() });
+    let post = Some(PostState { on_success: false, state: String::new() });
+    told.over(
+        first.number,
+        OrderResult { answer: BuiltInResult { post, ..BuiltInResult::default() }, ..ok() },
+    );
     told.course.stop(Outcome::Cancelled, "cancelled");
     let last = told.order();
     assert!(last.stopping);
-    told.course.over(last.number, Over { exit_code: None, ..went(Outcome::Skipped) });
+    told.course.complete_order(last.number, OrderResult { exit_code: None, ..went(Outcome::Skipped) });
     let (end, told) = told.end(|_| None);
     assert_eq!((end.outcome, told.outcomes()), (Outcome::Cancelled, vec![Outcome::Succeeded]));
 }
@@ -384,9 +403,9 @@ fn texts_stay_as_written_without_expressions() {
 fn annotations_are_kept_within_limits() {
     let steps = (0..9).map(|_| run("x")).collect();
     let mut told = course(spec(steps));
-    while let Next::Order(order) = told.next() {
+    while let NextAction::Order(order) = told.next() {
         for _ in 0..20 {
-            told.course.hear(workflow::steps::commands::parse("::warning::w").unwrap());
+            told.course.apply_command(workflow::steps::commands::parse("::warning::w").unwrap());
         }
         told.over(order.number, ok());
     }
@@ -407,16 +426,18 @@ fn step_names_and_environment_url_are_evaluated() {
     ];
     let url = "https://${{ steps.s.outputs.host }}/".to_owned();
     let told = course(JobSpec { environment_url: url, ..spec(steps.clone()) });
-    let host = Written { output: b"host=example.com\n".to_vec(), ..Written::default() };
-    let wrote = |written: &Written| Some(Over { written: written.clone(), ..went(Outcome::Succeeded) });
+    let host = EnvironmentFiles { output: b"host=example.com\n".to_vec(), ..EnvironmentFiles::default() };
+    let wrote = |written: &EnvironmentFiles| {
+        Some(OrderResult { written: written.clone(), ..went(Outcome::Succeeded) })
+    };
     let (end, told) = told.end(|script| if script == "a" { wrote(&host) } else { None });
     assert_eq!(end.outcome, Outcome::Succeeded);
     let names: Vec<_> = told
         .notes
         .iter()
-        .filter_map(
-            |note| if let Note::Named { step, name } = note { Some((*step, name.as_str())) } else { None },
-        )
+        .filter_map(|note| {
+            if let StepNotice::Named { step, name } = note { Some((*step, name.as_str())) } else { None }
+        })
         .collect();
     assert_eq!(
         names,
@@ -455,12 +476,12 @@ fn github_context_has_step_name_and_action_status() {
 /// Carries out the next order, which starts now and takes `ms` milliseconds. Returns its script and timeout.
 fn takes(told: &mut Told, now: &mut u64, ms: u64, outcome: Outcome) -> (String, u64) {
     let order = told.order();
-    let What::Run { script, .. } = order.what else { panic!("no script: {order:?}") };
-    told.course.at(*now);
+    let StepWork::Run { script, .. } = order.what else { panic!("no script: {order:?}") };
+    told.course.set_time(*now);
     told.course.started(order.number);
     *now += ms;
-    told.course.at(*now);
-    told.course.over(order.number, went(outcome));
+    told.course.set_time(*now);
+    told.course.complete_order(order.number, went(outcome));
     (script, order.timeout_ms)
 }
 
@@ -486,7 +507,7 @@ fn action_timeout_covers_all_its_steps() {
     // A timeout may end a step slightly early.
     assert_eq!(takes(&mut told, &mut now, minute / 2 - 3, TimedOut), ("c".to_owned(), minute / 2));
     assert_eq!(takes(&mut told, &mut now, 1, Succeeded), ("after".to_owned(), 0));
-    let Next::Done(end) = told.next() else { panic!("it goes on") };
+    let NextAction::Done(end) = told.next() else { panic!("it goes on") };
     assert_eq!((end.outcome, end.reason.as_str()), (TimedOut, "step 1 timed out"));
     assert_eq!(told.outcomes(), [TimedOut, Outcome::Skipped, Succeeded]);
 
@@ -496,7 +517,7 @@ fn action_timeout_covers_all_its_steps() {
         let (mut told, mut now) = (course(spec(steps.clone())), 5);
         takes(&mut told, &mut now, minute - 1, Succeeded);
         assert_eq!(takes(&mut told, &mut now, 1, second), ("b".to_owned(), 1));
-        let Next::Done(end) = told.next() else { panic!("it goes on") };
+        let NextAction::Done(end) = told.next() else { panic!("it goes on") };
         assert_eq!(end.outcome, wanted);
     }
 }
@@ -509,7 +530,7 @@ fn annotation_limit_keeps_room_for_the_environment_url() {
         let order = told.order();
         for _ in 0..10 {
             let command = workflow::steps::commands::Command::Annotate(Annotation {
-                level: Level::Notice,
+                level: AnnotationLevel::Notice,
                 message: "\u{1f600}".repeat(1000),
                 title: String::new(),
                 file: String::new(),
@@ -518,11 +539,11 @@ fn annotation_limit_keeps_room_for_the_environment_url() {
                 step: 0,
             });
             told.course.started(order.number);
-            told.course.hear(command);
+            told.course.apply_command(command);
         }
         told.over(order.number, ok());
     }
-    assert!(matches!(told.next(), Next::Done(_)));
+    assert!(matches!(told.next(), NextAction::Done(_)));
     let all = told.course.annotations();
     let bytes: usize = all.iter().map(|one| one.message.len() + one.title.len()).sum();
     assert!(
@@ -547,7 +568,7 @@ fn action_that_runs_after_a_cancel_runs_its_steps() {
 
 #[test]
 fn post_condition_and_defaults_of_an_action_see_what_they_do_on_github() {
-    let hook = |program: &str, condition: &str| domain::Hook {
+    let hook = |program: &str, condition: &str| domain::ActionHook {
         program: program.into(),
         condition: condition.into(),
     };
@@ -572,7 +593,7 @@ fn post_condition_and_defaults_of_an_action_see_what_they_do_on_github() {
         let order = told.order();
         told.over(order.number, over);
     }
-    let What::Run { argv, env, .. } = told.order().what else { panic!("it runs Node.js") };
+    let StepWork::Run { argv, env, .. } = told.order().what else { panic!("it runs Node.js") };
     assert!(
         argv[1].ends_with("post.js") && env.contains(&("INPUT_FROM".into(), "acme/keep@v2".into())),
         "{env:?}"
@@ -583,8 +604,9 @@ fn post_condition_and_defaults_of_an_action_see_what_they_do_on_github() {
 fn script_that_is_about_secrets_is_not_evaluated_for_its_name() {
     let scripts =
         ["echo ${{ matrix.os }}", "echo ::add-mask::${{ matrix.os }}", "a ${{ secrets.TOKEN == 1 }}"];
-    let steps = scripts.map(|script| StepSpec { name: workflow::title_of(script), ..run(script) });
+    let steps =
+        scripts.map(|script| StepSpec { name: workflow::default_script_title(script), ..run(script) });
     let (_, told) = course(spec(steps.into())).end(|_| None);
-    let named = Vec::from_iter(told.notes.iter().filter(|note| matches!(note, Note::Named { .. })));
-    assert_eq!(named, [&Note::Named { step: 0, name: "Run echo linux".to_owned() }]);
+    let named = Vec::from_iter(told.notes.iter().filter(|note| matches!(note, StepNotice::Named { .. })));
+    assert_eq!(named, [&StepNotice::Named { step: 0, name: "Run echo linux".to_owned() }]);
 }

@@ -1,6 +1,6 @@
 //! Valid and invalid workflow files as people write them (rows 16, 17, 19, 20 and 22 of `docs/internals/bad-input.md`).
 
-use domain::{Action, Condition, EventKind, Native, NewJob, NewRun, Resources, Retry};
+use domain::{Action, BuiltinAction, Condition, EventKind, NewJob, NewRun, Resources, Retry};
 
 use crate::support::{Ids, Tree, event, expand, job_spec, lint, run_of};
 
@@ -51,7 +51,10 @@ fn a_workflow_is_read_as_written() {
     // Of duplicate names, the last value counts.
     assert_eq!(env, [("A", "1"), ("B", "from-workflow"), ("B", "from-job")]);
     let with = vec![("fetch-depth".to_owned(), "0".to_owned())];
-    assert_eq!(spec.steps[0].action, Action::Native { what: Native::Checkout, with, version: 0.into() });
+    assert_eq!(
+        spec.steps[0].action,
+        Action::Native { what: BuiltinAction::Checkout, with, version: 0.into() }
+    );
     let make = Action::Run {
         script: "make\nmake check\n".to_owned(),
         shell: "bash".to_owned(),
@@ -352,13 +355,13 @@ fn x_troupe_settings_reach_the_job() {
     };
     let plain = job_of(&with_step("run: x"));
     assert_eq!(plain.resources, Resources { cpu_millis: 1000, memory_mib: 1024 });
-    assert_eq!((plain.priority, plain.retry, plain.spread), (0, Retry::of_losses(3), false));
+    assert_eq!((plain.priority, plain.retry, plain.spread), (0, Retry::only_on_loss(3), false));
     assert!(artifacts(&with_step("run: x")).is_empty());
 
     let full = "artifacts: [dist/**, './target/*.{deb,rpm}', log]\npriority: -7\nresources: {cpus: 0.25, memory: 2Gi}\nretry: {attempts: 2, backoff: 5m, on: [timed_out]}\nspread: true";
     let job = job_of(&with_extension(full));
     assert_eq!(job.resources, Resources { cpu_millis: 250, memory_mib: 2048 });
-    let retry = Retry { backoff_seconds: 300, timed_out: true, lost: false, ..Retry::of_losses(2) };
+    let retry = Retry { backoff_seconds: 300, timed_out: true, lost: false, ..Retry::only_on_loss(2) };
     assert_eq!((job.priority, job.retry, job.spread), (-7, retry, true));
     assert_eq!(artifacts(&with_extension(full)), ["dist/**", "./target/*.{deb,rpm}", "log"]);
 
@@ -366,7 +369,7 @@ fn x_troupe_settings_reach_the_job() {
     let short = with_extension("artifacts: out/\nresources: {memory: 512}");
     let job = job_of(&short);
     assert_eq!(job.resources, Resources { cpu_millis: 1000, memory_mib: 512 });
-    assert_eq!((job.priority, job.retry), (0, Retry::of_losses(3)));
+    assert_eq!((job.priority, job.retry), (0, Retry::only_on_loss(3)));
     assert_eq!(artifacts(&short), ["out/"]);
 
     for (lines, cpu_millis, memory_mib) in
@@ -380,7 +383,7 @@ fn x_troupe_settings_reach_the_job() {
     }
     let most = domain::limits::MAX_ATTEMPTS;
     let retry = job_of(&with_extension(&format!("retry: {{attempts: {most}}}"))).retry;
-    assert_eq!(retry, Retry { failed: true, timed_out: true, ..Retry::of_losses(most) });
+    assert_eq!(retry, Retry { failed: true, timed_out: true, ..Retry::only_on_loss(most) });
 }
 
 #[test]

@@ -17,7 +17,7 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::client::ApiRequest;
 use super::{Client, Failure, lost_output, output, table};
-use api::archive::{Beside, surviving};
+use api::archive::{BackupBlobs, list_output};
 use api::dto::LostOutputView;
 use api::operations::backup::TakeBackup;
 
@@ -62,7 +62,7 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
         persist_synced(file, path, args.force)?;
         contents
     };
-    let blobs = Beside::of(&contents);
+    let blobs = BackupBlobs::from_contents(&contents);
     if to_output {
         let about = &contents.about;
         output::notice(&format!(
@@ -81,9 +81,9 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
 fn verify(path: &Path, json: bool) -> Result<u8, Failure> {
     let failed = |source| Failure::VerifyBackup { path: path.to_owned(), source };
     let backup = Backup::open(path).map_err(failed)?;
-    let survivors = surviving(&backup).map_err(|error| failed(BackupError::Read(error)))?;
+    let survivors = list_output(&backup).map_err(|error| failed(BackupError::Read(error)))?;
     let lost = LostOutputView::new(&survivors.lost(backup.state()), usize::MAX);
-    let blobs = Beside::of(backup.contents());
+    let blobs = BackupBlobs::from_contents(backup.contents());
     if json {
         let mut all = to_json(path, backup.contents(), blobs.as_ref());
         all["lost"] = json!(lost);
@@ -98,7 +98,7 @@ fn verify(path: &Path, json: bool) -> Result<u8, Failure> {
 }
 
 /// Names the nodes whose files could not be fetched. Returns the exit code.
-fn report_missing(blobs: Option<Beside>) -> u8 {
+fn report_missing(blobs: Option<BackupBlobs>) -> u8 {
     let missing = blobs.map(|blobs| blobs.missing).unwrap_or_default();
     for gap in &missing {
         let (logs, files) = (gap.logs, gap.files);
@@ -108,7 +108,7 @@ fn report_missing(blobs: Option<Beside>) -> u8 {
 }
 
 /// Describes a backup as JSON.
-pub fn to_json(path: &Path, contents: &Contents, blobs: Option<&Beside>) -> Value {
+pub fn to_json(path: &Path, contents: &Contents, blobs: Option<&BackupBlobs>) -> Value {
     let about = &contents.about;
     json!({
         "file": path, "size": contents.size, "cluster": about.cluster, "index": about.index, "at": about.at.0,
@@ -117,7 +117,7 @@ pub fn to_json(path: &Path, contents: &Contents, blobs: Option<&Beside>) -> Valu
 }
 
 /// Describes a backup as fields of text.
-pub fn to_fields(contents: &Contents, blobs: Option<&Beside>) -> Vec<(&'static str, String)> {
+pub fn to_fields(contents: &Contents, blobs: Option<&BackupBlobs>) -> Vec<(&'static str, String)> {
     let about = &contents.about;
     let at = UNIX_EPOCH + Duration::from_millis(about.at.0);
     vec![

@@ -27,7 +27,7 @@ pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<boo
         secrets += client.get(&request).await.map_or(0, |secrets| secrets.names.len());
     }
     let variables = client.get(&ListVariables { repo: repo(), environment: None }).await?.items;
-    let caches = ListCaches { repo: repo(), limit: Some(api::page::MAX), ..ListCaches::default() };
+    let caches = ListCaches { repo: repo(), limit: Some(api::page::MAX_LIMIT), ..ListCaches::default() };
     let caches = client.call(&caches).await?.raw_page()?;
     let counts = [
         ("", secrets, "secret"),

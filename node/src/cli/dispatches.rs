@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::client::Reply;
 use super::{Client, Failure, output};
-use api::dto::{self, Accepted, Input, RepositoryEvent};
+use api::dto::{self, DeliveryReceipt, Input, RepositoryEvent};
 use api::operations::dispatches::{Dispatch, TellRepository};
 
 #[derive(Debug, clap::Args)]
@@ -61,7 +61,7 @@ pub async fn event(client: &Client, args: EventArgs, json: bool) -> Result<u8, F
     print_delivery(&answer, json)
 }
 
-fn print_delivery(answer: &Reply<Accepted>, json: bool) -> Result<u8, Failure> {
+fn print_delivery(answer: &Reply<DeliveryReceipt>, json: bool) -> Result<u8, Failure> {
     if json {
         output::print_json(answer)?;
     } else {

@@ -78,7 +78,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 let refs = if one.refs.is_empty() { "any".to_owned() } else { domain::full_refs(&one.refs) };
                 vec![
                     one.name.clone(),
-                    one.approval_in_words().to_owned(),
+                    one.describe_approval().to_owned(),
                     refs,
                     table::or_dash(wait_timer(&one).as_deref()),
                 ]

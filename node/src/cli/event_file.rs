@@ -74,7 +74,7 @@ fn parse(bytes: &[u8]) -> Result<EventFile, String> {
         sender: fields.actor.or_else(|| text_at("/sender/login")).unwrap_or_default(),
         base_ref: full_ref(fields.base_ref.or_else(|| text_at("/pull_request/base/ref"))).unwrap_or_default(),
         payload: payload.to_string(),
-        ..Event::of(kind)
+        ..Event::new(kind)
     };
     Ok(EventFile { event, changed: fields.changed })
 }

@@ -53,7 +53,7 @@ pub fn read_secret(from: impl Read, path: &Path) -> Result<String, Failure> {
     let limit = MAX_SECRET_BYTES as u64 + 6;
     let read = from.take(limit).read_to_string(&mut text);
     read.map_err(|source| Failure::ReadInput { path: path.to_owned(), source })?;
-    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
+    Ok(common::text::trim_secret(&text).to_owned())
 }
 
 #[cfg(test)]

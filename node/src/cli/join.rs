@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use raft_store::disk::LocalDisk;
-use raft_store::{JoinError, Newcomer, Papers, Ticket, mark_joined, marked_joined};
+use raft_store::{JoinCredentials, JoinError, JoinTicket, JoiningNode, joined_cluster, mark_joined};
 
 use crate::config::Config;
 use crate::server;
@@ -42,11 +42,11 @@ pub enum Error {
 
 /// Joins the cluster, unless this machine already has. After a failure, running it again continues where it
 /// was.
-pub async fn join(config: &Config, ticket: &Ticket) -> Result<(), Error> {
+pub async fn join(config: &Config, ticket: &JoinTicket) -> Result<(), Error> {
     let data = &config.node.data_dir;
     let _lock = server::lock_data_dir(data)?;
     let pending = PendingJoin::in_data_dir(data);
-    let mark = || marked_joined(data).map_err(file_error("read the joined mark in", data));
+    let mark = || joined_cluster(data).map_err(file_error("read the joined mark in", data));
     if mark()?.is_some() && !pending.has_started() {
         tracing::info!("this machine has already joined; the token is not used");
         return Ok(());
@@ -59,7 +59,7 @@ pub async fn join(config: &Config, ticket: &Ticket) -> Result<(), Error> {
     let csr_pem = pending.request(&name)?;
     let node = raft_store::identity::load_or_create(&LocalDisk, data).map_err(server::Error::from)?;
     let name = config.node.name.parse().map_err(server::Error::from)?;
-    let papers = ticket.join(&Newcomer { node, name, cluster_addr, csr_pem }).await?;
+    let papers = ticket.join(&JoiningNode { node, name, cluster_addr, csr_pem }).await?;
     // Write the mark first: from here on this machine never starts a cluster of its own, even if interrupted.
     mark_joined(data, papers.cluster).map_err(file_error("write the joined mark in", data))?;
     pending.install(config, &papers)?;
@@ -126,7 +126,7 @@ impl PendingJoin {
     }
 
     /// Writes the certificates and the key to their configured paths, and removes the request.
-    fn install(&self, config: &Config, papers: &Papers) -> Result<(), Error> {
+    fn install(&self, config: &Config, papers: &JoinCredentials) -> Result<(), Error> {
         let key = fs::read_to_string(self.key_path()).map_err(file_error("read", &self.key_path()))?;
         let ca = &config.cluster.ca;
         match fs::read_to_string(ca) {

@@ -5,11 +5,11 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
-use containers::beside::{ServicePort, Volume};
+use containers::sidecar::{ServicePort, Volume};
 use domain::RepoId;
 use serde_json::{Value, json};
 use workflow::model::{Container, Dynamic, Located, Work, Workflow};
-use workflow::{At, Diagnostic, Kind, directory_of};
+use workflow::{Diagnostic, Kind, Position, local_directory};
 
 use super::{Failure, input, output, table};
 
@@ -42,7 +42,7 @@ impl Checkout {
 
 impl workflow::model::Files for Checkout {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
-        std::fs::read(self.0.join(directory_of(uses)?)).ok()
+        std::fs::read(self.0.join(local_directory(uses)?)).ok()
     }
 }
 
@@ -56,8 +56,8 @@ pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
         let (bytes, checkout) = (input::read_bytes(&path)?, Checkout::around(&path));
         let mut findings = workflow::lint(&bytes, &checkout).err().unwrap_or_default();
         findings.extend(workflow::warnings(&bytes, &checkout));
-        let too_large = workflow::too_large(("", &bytes), &checkout, &super::plan::mint());
-        findings.extend(too_large.map(|why| finding(At::START, Kind::Unsupported, why)));
+        let too_large = workflow::size_problem(("", &bytes), &checkout, &super::plan::mint());
+        findings.extend(too_large.map(|why| finding(Position::START, Kind::Unsupported, why)));
         if let Some(workflow) = workflow::read(&bytes).0 {
             let container_findings = all_containers(&workflow).flat_map(check_container);
             let is_new = |one: &Diagnostic| {
@@ -86,7 +86,7 @@ fn called_files(workflow: &Workflow, checkout: &Checkout) -> impl Iterator<Item 
     let here = std::env::current_dir().unwrap_or_default();
     let root = checkout.0.strip_prefix(here).unwrap_or(&checkout.0).to_owned();
     workflow.jobs.iter().filter_map(move |job| match &job.work {
-        Work::Call(call) => Some(root.join(directory_of(&call.workflow.value)?)),
+        Work::Call(call) => Some(root.join(local_directory(&call.workflow.value)?)),
         Work::Steps(_) => None,
     })
 }
@@ -103,7 +103,7 @@ fn all_containers(workflow: &Workflow) -> impl Iterator<Item = &Container> {
 fn check_container(container: &Container) -> Vec<Diagnostic> {
     let check = |texts: &[Located<Dynamic<String>>], parse: fn(&str) -> Result<(), containers::Error>| {
         let refusal = |text: &Located<Dynamic<String>>| {
-            Some(finding(text.at, Kind::Unsupported, parse(text.value.known()?).err()?.to_string()))
+            Some(finding(text.at, Kind::Unsupported, parse(text.value.literal()?).err()?.to_string()))
         };
         texts.iter().filter_map(refusal).collect::<Vec<_>>()
     };
@@ -113,7 +113,7 @@ fn check_container(container: &Container) -> Vec<Diagnostic> {
     let names =
         |text: &String| text.split_whitespace().any(|word| word == "--name" || word.starts_with("--name="));
     if let Some(options) =
-        container.options.as_ref().filter(|options| options.value.known().is_some_and(names))
+        container.options.as_ref().filter(|options| options.value.literal().is_some_and(names))
     {
         let why = "--name only sets a host name in the job's network; `docker` commands do not find the container by it";
         found.push(finding(options.at, Kind::Warning, why.to_owned()));
@@ -121,7 +121,7 @@ fn check_container(container: &Container) -> Vec<Diagnostic> {
     found
 }
 
-fn finding(At { line, column }: At, kind: Kind, message: String) -> Diagnostic {
+fn finding(Position { line, column }: Position, kind: Kind, message: String) -> Diagnostic {
     Diagnostic { line, column, kind, message }
 }
 

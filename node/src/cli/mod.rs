@@ -133,7 +133,7 @@ enum Command {
         /// Join a cluster first, with a token from `troupe token create NAME --right join`; set TROUPE_JOIN
         /// instead to keep it out of the list of processes.
         #[arg(long, value_name = "TOKEN", env = "TROUPE_JOIN", hide_env_values = true)]
-        join: Option<raft_store::Ticket>,
+        join: Option<raft_store::JoinTicket>,
         #[command(subcommand)]
         command: Option<nodes::Command>,
     },

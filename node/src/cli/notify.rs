@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use super::pagination::ListFormat;
 use super::{Client, Failure, input, output, table, times};
-use api::dto::{NotifyOn, PutRule, RulePut, RuleTested, RuleView};
+use api::dto::{NotifyOn, PutRule, PutRuleReply, RuleTestResult, RuleView};
 use api::operations::notifications::{
     ListNotificationRules, PutNotificationRule, RemoveNotificationRule, TestNotificationRule,
 };
@@ -72,7 +72,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::Test { name } => {
             let answer = client.call(&TestNotificationRule { name: name.clone() }).await?;
-            let RuleTested { sent, error } = answer.parse()?;
+            let RuleTestResult { sent, error } = answer.parse()?;
             let result = error.map_or_else(|| "was accepted".to_owned(), |why| format!("failed: {why}"));
             output::print_result(&answer, &format!("the test message of rule {name} {result}"), json)?;
             return Ok(u8::from(!sent));
@@ -96,7 +96,7 @@ async fn add(client: &Client, rule: AddArgs, json: bool) -> Result<(), Failure> 
     if json {
         return output::print_json(&answer);
     }
-    let RulePut { name, existed, secret } = answer.parse()?;
+    let PutRuleReply { name, existed, secret } = answer.parse()?;
     let done = if existed { "replaced" } else { "added" };
     output::notice(&format!("rule {name} is {done}; to try it: troupe notify test {name}"));
     if let Some(secret) = secret {

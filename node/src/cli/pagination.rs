@@ -29,7 +29,7 @@ pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(
 ) -> Result<Reply<Page<T>>, Failure> {
     let (limit, mut items, mut next) = (limit as usize, Vec::new(), None);
     loop {
-        let size = (limit - items.len()).min(page::MAX);
+        let size = (limit - items.len()).min(page::MAX_LIMIT);
         let page = client.call(&page_request(Some(size), next)).await?.raw_page()?;
         let is_empty = page.items.is_empty();
         items.extend(page.items);

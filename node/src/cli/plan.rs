@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use domain::{Condition, Event, EventKind, JobForm, NewJob, NewRun, Release};
-use expansion::mint::Mint;
+use expansion::run_factory::RunFactory;
 use serde_json::{Value, json};
-use workflow::Occasion;
-use workflow::contexts::Facts;
+use workflow::ExpansionInput;
+use workflow::contexts::RunFacts;
 use workflow::graph::ancestors;
 use workflow::model::Workflow;
 
@@ -15,8 +15,8 @@ use super::lint::{self, Checkout};
 use super::{Failure, input, output, table};
 
 /// Encodes as a cluster of this release does, so that sizes are the same.
-pub fn mint() -> Mint {
-    Mint { release: Release::present() }
+pub fn mint() -> RunFactory {
+    RunFactory { release: Release::current() }
 }
 
 /// Prints the plan. Returns the exit code: 2 if the file is wrong.
@@ -28,7 +28,7 @@ pub fn run(
 ) -> Result<u8, Failure> {
     let bytes = input::read_bytes(file)?;
     let EventFile { mut event, changed } = match event {
-        None => EventFile { event: Event::of(EventKind::Push), changed: None },
+        None => EventFile { event: Event::new(EventKind::Push), changed: None },
         Some(path) => event_file::read(path)?,
     };
     if event.git_ref.is_empty() {
@@ -65,12 +65,12 @@ pub fn expand(
     variables: Vec<(String, String)>,
 ) -> Result<NewRun, String> {
     let repository = "owner/name".to_owned();
-    let facts = Facts { repository, run_number: 1, variables, ..Facts::default() };
+    let facts = RunFacts { repository, run_number: 1, variables, ..RunFacts::default() };
     let changed = || changed.clone();
-    let occasion = Occasion { event, only_path: "", facts: &facts, files, changed: &changed };
+    let occasion = ExpansionInput { event, only_path: "", facts: &facts, files, changed: &changed };
     let run = workflow::expand(&[(name.to_owned(), bytes.to_owned())], &occasion, &mut mint()).pop();
     run.ok_or_else(|| {
-        let why = workflow::read(bytes).0.and_then(|workflow| workflow::held_back(&workflow, &occasion));
+        let why = workflow::read(bytes).0.and_then(|workflow| workflow::skip_reason(&workflow, &occasion));
         why.unwrap_or_default()
     })
 }

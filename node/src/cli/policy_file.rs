@@ -44,7 +44,7 @@ fn parse(text: &str) -> Result<QueuePolicy, String> {
             with_location(text, error.span().map(|span| line_at(text, span.start)), error.message())
         })?
     };
-    policy.checked().map_err(|why| with_location(text, line_of_key(text, &why), &why))?;
+    policy.to_policy().map_err(|why| with_location(text, line_of_key(text, &why), &why))?;
     Ok(policy)
 }
 

@@ -11,7 +11,7 @@ use api::page;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Show at most this many jobs, up to 500.
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=page::MAX as i64))]
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=page::MAX_LIMIT as i64))]
     limit: u16,
     #[command(subcommand)]
     command: Option<Command>,

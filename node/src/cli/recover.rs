@@ -4,7 +4,7 @@ use std::path::Path;
 
 use domain::{ClusterId, NodeId};
 use raft_store::NodeAddress;
-use raft_store::recovery::{Found, Recovery};
+use raft_store::recovery::{Recovery, StoredCluster};
 use serde_json::json;
 
 use super::failure::EXIT_REFUSED;
@@ -12,7 +12,7 @@ use super::{Failure, join, lost_output, output, restore, table, times};
 use crate::config::Config;
 use crate::server::{self, Error};
 use api::dto::LostOutputView;
-use api::surviving::Surviving;
+use api::surviving::AvailableOutput;
 
 /// Shows what a stopped node has. With `yes`, makes a new cluster of it.
 pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
@@ -21,9 +21,9 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     // Taking the lock would create the directory, and hide a wrong path.
     std::fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let _lock = server::lock_data_dir(data)?;
-    let recovery = Recovery::look(data).await?;
+    let recovery = Recovery::open(data).await?;
     let (node, found) = (recovery.node(), recovery.found().clone());
-    let (state, mut survivors) = (recovery.state(), Surviving::default());
+    let (state, mut survivors) = (recovery.state(), AvailableOutput::default());
     survivors.add_disk(&state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let lost = LostOutputView::new(&survivors.lost(&state), usize::MAX);
     if let Some(doubt) = found.doubt {
@@ -41,7 +41,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     restore::check_retention(&state, &config)?;
     let address =
         NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(&config)? };
-    let cluster = recovery.carry_out(address, api::now()).await?;
+    let cluster = recovery.recover(address, api::now()).await?;
     show(&found, node, Some(cluster), &lost, json)?;
     if !json {
         output::notice(
@@ -53,7 +53,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
 }
 
 fn show(
-    found: &Found,
+    found: &StoredCluster,
     node: NodeId,
     new_cluster: Option<ClusterId>,
     lost: &LostOutputView,

@@ -8,7 +8,7 @@ use domain::RepoName;
 use super::failure::EXIT_REFUSED;
 use super::pagination::{self, Limit, ListFormat};
 use super::{Client, Failure, confirm_removal, input, output, table, times};
-use api::dto::{self, PutStatuses, RepoPut, RepoView};
+use api::dto::{self, PutRepoReply, PutStatuses, RepoView};
 use api::operations::repos::{GetRepo, ListRepos, PutRepo, RemoveRepo};
 
 #[derive(Debug, Subcommand)]
@@ -175,7 +175,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 return Ok(EXIT_REFUSED);
             }
             let answer = client.call_with(&PutRepo { repo: name.to_string() }, &body).await?;
-            let RepoPut { existed, dropped_secrets, replaced, .. } = answer.parse()?;
+            let PutRepoReply { existed, dropped_secrets, replaced, .. } = answer.parse()?;
             let done = if existed { "changed" } else { "added" };
             let hooks = format!("send its webhooks to /v1/hooks/{name} on any node");
             output::print_result(&answer, &format!("repository {name} is {done}; {hooks}"), json)?;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use domain::ClusterState;
 use domain::settings::{RETENTION_HOURS, Value};
-use expansion::job_secrets::kept;
+use expansion::job_secrets::stored_secrets;
 use raft_store::NodeAddress;
 use raft_store::backup::{Backup, BackupError};
 use secrets::Vault;
@@ -16,7 +16,7 @@ use super::backup::{to_fields, to_json};
 use super::{Failure, join, lost_output, output, reseed, table};
 use crate::config::Config;
 use crate::server::{self, Error};
-use api::archive::{Beside, surviving, unpack};
+use api::archive::{BackupBlobs, list_output, unpack};
 use api::dto::LostOutputView;
 
 #[derive(Debug, clap::Args)]
@@ -42,12 +42,12 @@ pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
         NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(&config)? };
     let unusable = |source| Failure::RestoreBackup { path: file.clone(), source };
     let backup = Backup::open(file).map_err(unusable)?;
-    let (contents, blobs) = (backup.contents(), Beside::of(backup.contents()));
+    let (contents, blobs) = (backup.contents(), BackupBlobs::from_contents(backup.contents()));
     check_retention(backup.state(), &config)?;
     let sealed = undecryptable_repos(backup.state(), &load_vault(&config)?);
     let data = &config.node.data_dir;
     let in_data = |source| Error::DataDir { path: data.clone(), source };
-    let mut survivors = surviving(&backup).map_err(|error| unusable(BackupError::Read(error)))?;
+    let mut survivors = list_output(&backup).map_err(|error| unusable(BackupError::Read(error)))?;
     let complete = survivors.blobs.clone();
     survivors.add_disk(backup.state(), data).map_err(in_data)?;
     let lost = LostOutputView::new(&survivors.lost(backup.state()), usize::MAX);
@@ -122,7 +122,8 @@ fn load_vault(config: &Config) -> Result<Vault, Error> {
 
 /// Returns the repositories with secrets that this node has no key for.
 fn undecryptable_repos(state: &ClusterState, vault: &Vault) -> Vec<String> {
-    let closed = kept(state).filter(|one| vault.open(one.name, one.purpose, &one.sealed.0).is_err());
+    let closed =
+        stored_secrets(state).filter(|one| vault.open(one.name, one.purpose, &one.sealed.0).is_err());
     let names: BTreeSet<_> = closed.map(|one| one.name.to_owned()).collect();
     names.into_iter().collect()
 }

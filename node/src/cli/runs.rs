@@ -17,7 +17,7 @@ use super::target::Target;
 use super::{Client, Failure, output, run_view, table, watch};
 use api::Operation;
 use api::Problem;
-use api::dto::{JobView, RunMade};
+use api::dto::{CreatedRun, JobView};
 use api::operations::runs::{ApproveRun, CancelRun, PauseRun, RerunRun, ResumeRun};
 pub use list::{ListArgs, list};
 pub use show::annotation_row;
@@ -170,7 +170,7 @@ async fn rerun(client: &Client, target: Target, failed: bool, json: bool) -> Res
 }
 
 /// Prints the id of a new run.
-pub fn print_new_run(answer: &Reply<RunMade>, json: bool) -> Result<(), Failure> {
+pub fn print_new_run(answer: &Reply<CreatedRun>, json: bool) -> Result<(), Failure> {
     if json {
         return output::print_json(answer);
     }

@@ -10,7 +10,7 @@ use crate::server::Server;
 use crate::{logging, open_files, telemetry};
 
 /// Runs a node until a signal ends it. SIGHUP makes it reload certificates and keys.
-pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::Ticket>) -> Result<(), Failure> {
+pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -> Result<(), Failure> {
     let mut config = Config::load(path)?;
     logging::start(&config.log)?;
     open_files::fit_connection_limit(&mut config.http);

@@ -12,7 +12,7 @@ use super::event_stream::{ReconnectPolicy, to_stderr};
 use super::run_stream::RunStream;
 use super::{Client, Failure, input, logs, output, runs};
 use api::Problem;
-use api::dto::{RunMade, Submit};
+use api::dto::{CreatedRun, Submit};
 use api::operations::runs::SubmitRun;
 
 #[derive(Debug, clap::Args)]
@@ -142,7 +142,7 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
     if let Some(key) = args.key {
         request = request.idempotency_key(key);
     }
-    let answer = client.read::<RunMade>(client.send(&request).await?).await?;
+    let answer = client.read::<CreatedRun>(client.send(&request).await?).await?;
     if !args.follow {
         runs::print_new_run(&answer, json)?;
         return Ok(0);

@@ -67,7 +67,7 @@ pub fn print_fields(fields: &[(&str, String)]) -> Result<(), Failure> {
 
 /// True for characters that control a terminal or change the direction of the text after them.
 #[must_use]
-pub fn steers(c: char) -> bool {
+pub fn is_terminal_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -75,7 +75,7 @@ pub fn steers(c: char) -> bool {
 /// Returns the text on one line, with the characters that control a terminal replaced.
 #[must_use]
 pub fn sanitize(text: &str) -> String {
-    text.chars().map(|c| if steers(c) { '\u{fffd}' } else { c }).collect()
+    text.chars().map(|c| if is_terminal_control(c) { '\u{fffd}' } else { c }).collect()
 }
 
 /// Joins the lines of a text with spaces.

@@ -92,9 +92,9 @@ fn print_job(why: &WhyView) -> Result<(), Failure> {
 
 fn print_with_queue(mut fields: Vec<(&str, String)>, queue: &ExplanationView) -> Result<(), Failure> {
     fields.extend([
-        ("share", queue.share_in_words()),
+        ("share", queue.describe_share()),
         ("position", format!("{} in its share", queue.position)),
-        ("due", format!("{}\n{}", queue.due_in_words(times::now()), ExplanationView::ABOUT_DUE)),
+        ("due", format!("{}\n{}", queue.describe_due_time(times::now()), ExplanationView::DUE_TIME_NOTE)),
     ]);
     table::print_fields(&fields)?;
     output::print("")?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use attempt::DeviceKind;
 use containers::Device;
-use domain::NodeTraits;
+use domain::NodeProperties;
 use domain::limits::MAX_DEVICES;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de};
@@ -92,10 +92,10 @@ impl Node {
     }
 
     /// The configured traits, plus this machine's attributes. Configured attributes take precedence.
-    pub(crate) fn traits(&self) -> NodeTraits {
+    pub(crate) fn traits(&self) -> NodeProperties {
         let configured = self.attributes.iter().map(|(name, value)| (name.clone(), value.0.clone()));
         let kinds = self.device_kinds().into_iter();
-        NodeTraits {
+        NodeProperties {
             pool: self.pool.clone(),
             attributes: machine_attributes().into_iter().chain(configured).collect(),
             taints: self.taints.iter().cloned().collect(),

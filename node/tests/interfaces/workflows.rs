@@ -131,7 +131,7 @@ struct Tree(PathBuf);
 
 impl Files for Tree {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
-        std::fs::read(self.0.join(workflow::directory_of(uses)?)).ok()
+        std::fs::read(self.0.join(workflow::local_directory(uses)?)).ok()
     }
 }
 

@@ -160,7 +160,7 @@ async fn push(store: &Store, load: Load, number: usize) -> Result {
         repo: repo_id(number % REPOS),
         key: format!("github:{delivery}"),
         digest: rand::random(),
-        event: Event { commit: sha.clone(), git_ref: git_ref.clone(), ..Event::of(EventKind::Push) },
+        event: Event { commit: sha.clone(), git_ref: git_ref.clone(), ..Event::new(EventKind::Push) },
         only_path: String::new(),
     });
     commit(store, accept).await?;

@@ -142,7 +142,7 @@ impl Voter {
     pub async fn register(&self, slots: u16) -> Result {
         self.wait_for("a cluster", |state| state.cluster.is_some()).await?;
         jobs::register_node(&self.store, self.id, &name(self.number), slots).await?;
-        self.wait_for("the release", |state| state.release == Release::present()).await
+        self.wait_for("the release", |state| state.release == Release::current()).await
     }
 
     pub fn leads(&self) -> bool {

@@ -105,15 +105,15 @@ pub(super) fn read(mut input: impl Read) -> Result<(Vec<Part>, u64), BackupError
     let (mut magic, mut format) = ([0; 8], [0; 4]);
     take(&mut magic, &mut checksum).and_then(|()| take(&mut format, &mut checksum)).map_err(|error| {
         match error {
-            BackupError::Damaged { .. } => BackupError::Foreign,
+            BackupError::Damaged { .. } => BackupError::NotABackup,
             error => error,
         }
     })?;
     let format = u32::from_le_bytes(format);
     match (magic == *MAGIC, format) {
         (true, 1..=FORMAT) => {}
-        (true, FORMAT..) => return Err(BackupError::Later { found: format, known: FORMAT }),
-        _ => return Err(BackupError::Foreign),
+        (true, FORMAT..) => return Err(BackupError::NewerFormat { found: format, known: FORMAT }),
+        _ => return Err(BackupError::NotABackup),
     }
     let mut body = Vec::new();
     loop {

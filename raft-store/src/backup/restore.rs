@@ -28,7 +28,7 @@ pub struct Backup {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreSummary {
     pub cluster: ClusterId,
     /// Jobs that were placed or running. They are queued again or lost.
     pub interrupted: usize,
@@ -49,10 +49,10 @@ impl Backup {
         let content = snapshot::read(&state, path).map_err(|error| match error {
             SnapshotError::Io { source, .. } => BackupError::Read(source),
             SnapshotError::Damaged { why, .. } => unreadable(&why),
-            SnapshotError::Later { .. } => unreadable("a later release wrote it"),
+            SnapshotError::NewerFormat { .. } => unreadable("a later release wrote it"),
         })?;
         let agreed = content.state.release;
-        if agreed > Release::present() {
+        if agreed > Release::current() {
             return Err(unreadable(&format!("its cluster uses release {agreed}")));
         }
         Ok(Self { file, contents, content })
@@ -106,7 +106,7 @@ impl Backup {
         me: NodeAddress,
         at: Timestamp,
         has: impl Fn(&[u8; 32]) -> bool,
-    ) -> Result<Restored, RecoverError> {
+    ) -> Result<RestoreSummary, RecoverError> {
         let cluster = recovery::new_cluster_id(at);
         let Content { meta, state: before } = &self.content;
         let others: Vec<(NodeId, NodeName)> = recovery::members(&meta.last_membership)
@@ -136,6 +136,6 @@ impl Backup {
         let machine = StateMachine::open(disk, &data_dir.join("state"))
             .map_err(recovery::failed(data_dir, "cannot make the state"))?;
         recovery::become_sole_member(data_dir, log, machine, last, node, me, &state).await?;
-        Ok(Restored { cluster, interrupted: before.held.len(), dropped: notices.len() })
+        Ok(RestoreSummary { cluster, interrupted: before.held.len(), dropped: notices.len() })
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 
 use super::cache::Cache;
-use super::mark::{self, Doubt, MarkFile};
+use super::mark::{self, LogDoubt, MarkFile};
 use super::record::{LogSummary, Record, encode_entry};
 use super::{frame, recover};
 use crate::disk::{DiskFile, SharedDisk};
@@ -205,7 +205,7 @@ impl Journal {
         Ok(journal)
     }
 
-    pub(super) fn doubt(&self) -> Option<Doubt> {
+    pub(super) fn doubt(&self) -> Option<LogDoubt> {
         self.mark.doubt()
     }
 

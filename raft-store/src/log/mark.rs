@@ -23,7 +23,7 @@ const MARK_BYTES: usize = 256;
 
 /// Why a log may lack entries or a vote that its node has acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Doubt {
+pub enum LogDoubt {
     /// The log ends before a position that was synced.
     Shortened {
         /// The last entry that it once had.
@@ -36,7 +36,7 @@ pub enum Doubt {
     BadMark,
 }
 
-impl Doubt {
+impl LogDoubt {
     /// The last entry that the log is known to have had.
     pub(crate) fn had(self) -> Option<LogIdOf<TypeConfig>> {
         match self {
@@ -46,7 +46,7 @@ impl Doubt {
     }
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for LogDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Shortened { had } => {
@@ -67,31 +67,36 @@ struct Mark {
     synced: u64,
     summary: LogSummary,
     /// Stays through restarts, until the node has caught up.
-    doubt: Option<Doubt>,
+    doubt: Option<LogDoubt>,
 }
 
 impl Mark {
     /// Compares the mark with the log that was found.
-    fn compare(&self, file: u64, end: u64, found: &LogSummary) -> Option<Doubt> {
+    fn compare(&self, file: u64, end: u64, found: &LogSummary) -> Option<LogDoubt> {
         // Only votes and entries are acknowledged, so losing a commit or purge record is harmless.
         let differs = (found.vote, found.last) != (self.summary.vote, self.summary.last);
         if end < self.synced && differs {
-            let had = self.summary.last.max(self.doubt.and_then(Doubt::had));
-            return Some(Doubt::Shortened { had });
+            let had = self.summary.last.max(self.doubt.and_then(LogDoubt::had));
+            return Some(LogDoubt::Shortened { had });
         }
-        self.doubt.or((file != self.file).then_some(Doubt::Copied))
+        self.doubt.or((file != self.file).then_some(LogDoubt::Copied))
     }
 }
 
 /// Checks the log in `dir`, which ends at `end`, against its mark. Logs of earlier releases have none. Blocking.
-pub(super) fn check(disk: &dyn Disk, dir: &Path, end: u64, found: &LogSummary) -> io::Result<Option<Doubt>> {
+pub(super) fn check(
+    disk: &dyn Disk,
+    dir: &Path,
+    end: u64,
+    found: &LogSummary,
+) -> io::Result<Option<LogDoubt>> {
     let path = dir.join(MARK_FILE);
     let bytes = match atomic_file::read(disk, &path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
-    let FrameScan::Frame { body, .. } = frame::scan(&bytes, 0, 0) else { return Ok(Some(Doubt::BadMark)) };
-    let Ok(mark) = codec::decode::<Mark>(body, MARK_BYTES) else { return Ok(Some(Doubt::BadMark)) };
+    let FrameScan::Frame { body, .. } = frame::scan(&bytes, 0, 0) else { return Ok(Some(LogDoubt::BadMark)) };
+    let Ok(mark) = codec::decode::<Mark>(body, MARK_BYTES) else { return Ok(Some(LogDoubt::BadMark)) };
     Ok(mark.compare(disk.open(&path)?.identity()?, end, found))
 }
 
@@ -110,7 +115,7 @@ impl MarkFile {
         dir: &Path,
         synced: u64,
         summary: &LogSummary,
-        doubt: Option<Doubt>,
+        doubt: Option<LogDoubt>,
     ) -> io::Result<Self> {
         let fill = |file: &Arc<dyn DiskFile>| {
             let mark = Mark { file: file.identity()?, synced, summary: summary.clone(), doubt };
@@ -128,7 +133,7 @@ impl MarkFile {
         }
     }
 
-    pub(super) fn doubt(&self) -> Option<Doubt> {
+    pub(super) fn doubt(&self) -> Option<LogDoubt> {
         self.mark.doubt
     }
 
@@ -169,7 +174,7 @@ mod tests {
         let vote = Some(VoteOf::<TypeConfig>::new(u64::MAX, u64::MAX));
         let summary = LogSummary { vote, committed: id, purged: id, last: id };
         let mark =
-            Mark { file: u64::MAX, synced: u64::MAX, summary, doubt: Some(Doubt::Shortened { had: id }) };
+            Mark { file: u64::MAX, synced: u64::MAX, summary, doubt: Some(LogDoubt::Shortened { had: id }) };
         let bytes = frame::put(&mut Vec::new(), 0, 0, |out| codec::encode_into(&mark, out))?;
         assert!(bytes as usize <= MARK_BYTES, "{bytes}");
         Ok(())

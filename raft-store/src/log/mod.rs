@@ -30,7 +30,7 @@ use crate::metrics::{APPEND_SECONDS, SYNC_ENTRIES};
 use crate::planted::{self, Bug};
 use crate::types::TypeConfig;
 use journal::Journal;
-pub use mark::Doubt;
+pub use mark::LogDoubt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogSizes {
@@ -110,7 +110,7 @@ impl LogStore {
 
     /// Why this log may lack what its node has acknowledged, if there is a reason.
     #[must_use]
-    pub fn doubt(&self) -> Option<Doubt> {
+    pub fn doubt(&self) -> Option<LogDoubt> {
         self.lock().journal.doubt()
     }
 
@@ -153,7 +153,7 @@ impl LogStore {
         shared.syncing = true;
         let (waiting, sync) = (std::mem::take(&mut shared.waiting), shared.journal.begin_sync());
         let store = self.clone();
-        shared.disk.later(Box::new(move || {
+        shared.disk.spawn_blocking(Box::new(move || {
             let since = Instant::now();
             let result = if planted::is(Bug::SkipFsync) { Ok(()) } else { sync.run() };
             if since.elapsed() >= SLOW_SYNC_THRESHOLD {
@@ -177,7 +177,7 @@ impl LogStore {
         }
         shared.preparing = true;
         let (make, store) = (shared.journal.make_spare(), self.clone());
-        shared.disk.later(Box::new(move || {
+        shared.disk.spawn_blocking(Box::new(move || {
             let created = make();
             let mut shared = store.lock();
             shared.preparing = false;
@@ -202,7 +202,7 @@ impl LogStore {
         let Some(mut obsolete) = shared.journal.take_obsolete() else { return };
         shared.removing = true;
         let store = self.clone();
-        shared.disk.later(Box::new(move || {
+        shared.disk.spawn_blocking(Box::new(move || {
             let removed = obsolete.remove();
             let mut shared = store.lock();
             shared.removing = false;

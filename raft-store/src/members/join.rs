@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
 use transport::ca::Signer;
-use transport::join::Conversation;
+use transport::join::JoinConnection;
 
-use super::join_token::{Ticket, hash};
+use super::join_token::{JoinTicket, hash};
 use super::{Members, MembersError, MembersReply, MembersRequest};
 use crate::authorization::Bearer;
 use crate::connection::Connection;
@@ -40,7 +40,7 @@ struct JoinRequest {
 /// A member's reply to a [`JoinRequest`].
 #[derive(Debug, Serialize, Deserialize)]
 enum JoinReply {
-    Admitted(Papers),
+    Admitted(JoinCredentials),
     /// Refused with this token, or for this node.
     Refused(String),
     /// May succeed later, or at another member.
@@ -49,7 +49,7 @@ enum JoinReply {
 
 /// What an admitted node receives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Papers {
+pub struct JoinCredentials {
     pub cluster: ClusterId,
     /// In PEM.
     pub certificate: String,
@@ -58,7 +58,7 @@ pub struct Papers {
 }
 
 #[derive(Debug, Clone)]
-pub struct Newcomer {
+pub struct JoiningNode {
     /// From the node's own data directory.
     pub node: NodeId,
     pub name: NodeName,
@@ -77,10 +77,10 @@ pub enum JoinError {
     Unavailable(String),
 }
 
-impl Ticket {
+impl JoinTicket {
     /// Asks the members in the token, one after the other. The same request gets the same answer, so an
     /// interrupted join can be repeated.
-    pub async fn join(&self, newcomer: &Newcomer) -> Result<Papers, JoinError> {
+    pub async fn join(&self, newcomer: &JoiningNode) -> Result<JoinCredentials, JoinError> {
         let mut failures = Vec::new();
         for addr in &self.addrs {
             match self.ask(addr, newcomer).await {
@@ -93,7 +93,7 @@ impl Ticket {
         Err(JoinError::Unavailable(failures.join("; ")))
     }
 
-    async fn ask(&self, addr: &str, newcomer: &Newcomer) -> Result<JoinReply, String> {
+    async fn ask(&self, addr: &str, newcomer: &JoiningNode) -> Result<JoinReply, String> {
         let to_text = |error: transport::Error| error.to_string();
         let mut connection =
             transport::join::dial(addr, self.fingerprint, JOIN_TIMEOUT).await.map_err(to_text)?;
@@ -114,7 +114,7 @@ impl Ticket {
 impl Store {
     /// Admits nodes from now on. Signs their certificates here if `signer` is given; otherwise a member that
     /// has the CA's key does.
-    pub fn let_in(&self, mut strangers: mpsc::Receiver<Conversation>, signer: Option<Signer>) {
+    pub fn accept_joins(&self, mut strangers: mpsc::Receiver<JoinConnection>, signer: Option<Signer>) {
         if let Some(signer) = signer {
             // Ignore a second call: a node has the same key for its whole life.
             let _ = self.membership().signer.set(signer);
@@ -136,7 +136,7 @@ impl Store {
     }
 }
 
-async fn receive(store: &Store, mut connection: Conversation) -> Result<(), transport::Error> {
+async fn receive(store: &Store, mut connection: JoinConnection) -> Result<(), transport::Error> {
     let frame = connection.receive().await?;
     let remote = connection.remote();
     let reply = match codec::decode::<JoinRequest>(&frame, transport::join::MAX_FRAME) {
@@ -207,7 +207,7 @@ async fn answer(store: &Store, join_request: &JoinRequest) -> JoinReply {
         return JoinReply::TryAgain("the cluster is still being formed".to_owned());
     };
     match store.membership().obtain_certificate(join_request.node, &join_request.csr_pem).await {
-        Ok((certificate, ca)) => JoinReply::Admitted(Papers { cluster, certificate, ca }),
+        Ok((certificate, ca)) => JoinReply::Admitted(JoinCredentials { cluster, certificate, ca }),
         Err(why) => JoinReply::TryAgain(why),
     }
 }

@@ -13,7 +13,7 @@ pub(crate) const MAX_ADDRS: usize = 5;
 
 /// A join token: `troupe-join.SECRET.FINGERPRINT.HOST:PORT,...`.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Ticket {
+pub struct JoinTicket {
     /// 64 hexadecimal digits. Only the holder of the token knows them.
     secret: String,
     /// The SHA-256 of the CA's certificate.
@@ -23,7 +23,7 @@ pub struct Ticket {
 }
 
 /// Debug output must not contain the secret.
-impl fmt::Debug for Ticket {
+impl fmt::Debug for JoinTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ticket").field("addrs", &self.addrs).finish_non_exhaustive()
     }
@@ -31,9 +31,9 @@ impl fmt::Debug for Ticket {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid join token: {0}; copy the whole token that `troupe token create NAME --right join` prints")]
-pub struct NoTicket(&'static str);
+pub struct InvalidJoinTicket(&'static str);
 
-impl Ticket {
+impl JoinTicket {
     /// Creates a token for a secret. Only the first 5 addresses are used.
     #[must_use]
     pub fn new(secret: [u8; 32], fingerprint: [u8; 32], addrs: impl IntoIterator<Item = String>) -> Self {
@@ -75,33 +75,35 @@ fn unhex(text: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
-impl fmt::Display for Ticket {
+impl fmt::Display for JoinTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}.{}.{}.{}", self.secret, hex(&self.fingerprint), self.addrs.join(","))
     }
 }
 
-impl FromStr for Ticket {
-    type Err = NoTicket;
-    fn from_str(text: &str) -> Result<Self, NoTicket> {
+impl FromStr for JoinTicket {
+    type Err = InvalidJoinTicket;
+    fn from_str(text: &str) -> Result<Self, InvalidJoinTicket> {
         if text.len() > MAX_BYTES {
-            return Err(NoTicket("it is too long"));
+            return Err(InvalidJoinTicket("it is too long"));
         }
         let mut parts = text.trim().splitn(4, '.');
         if parts.next() != Some(PREFIX) {
-            return Err(NoTicket("it does not begin with troupe-join"));
+            return Err(InvalidJoinTicket("it does not begin with troupe-join"));
         }
         let secret = parts.next().filter(|part| unhex(part).is_some());
-        let secret = secret.ok_or(NoTicket("its secret is not 64 hexadecimal digits"))?.to_owned();
-        let fingerprint =
-            parts.next().and_then(unhex).ok_or(NoTicket("its fingerprint is not 64 hexadecimal digits"))?;
+        let secret = secret.ok_or(InvalidJoinTicket("its secret is not 64 hexadecimal digits"))?.to_owned();
+        let fingerprint = parts
+            .next()
+            .and_then(unhex)
+            .ok_or(InvalidJoinTicket("its fingerprint is not 64 hexadecimal digits"))?;
         let addrs: Vec<String> = parts.next().unwrap_or_default().split(',').map(str::to_owned).collect();
         let is_addr = |addr: &String| {
             let port = addr.rsplit_once(':').filter(|(host, _)| !host.is_empty());
             port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0))
         };
         if addrs.len() > MAX_ADDRS || !addrs.iter().all(is_addr) {
-            return Err(NoTicket("it does not end with one to five addresses HOST:PORT"));
+            return Err(InvalidJoinTicket("it does not end with one to five addresses HOST:PORT"));
         }
         Ok(Self { secret, fingerprint, addrs })
     }
@@ -114,7 +116,7 @@ mod tests {
     #[test]
     fn join_token_round_trips_and_garbage_is_refused() {
         let ticket =
-            Ticket::new([7; 32], [0xab; 32], ["127.0.0.1:7071".to_owned(), "n.example:1".to_owned()]);
+            JoinTicket::new([7; 32], [0xab; 32], ["127.0.0.1:7071".to_owned(), "n.example:1".to_owned()]);
         let text = ticket.to_string();
         assert_eq!(text.parse(), Ok(ticket.clone()));
         assert_eq!(format!(" {text}\n").parse(), Ok(ticket.clone()));
@@ -135,7 +137,7 @@ mod tests {
             &many,
             "troupe-join.ü.ü.h:1",
         ] {
-            assert!(bad.parse::<Ticket>().is_err(), "{bad}");
+            assert!(bad.parse::<JoinTicket>().is_err(), "{bad}");
         }
     }
 }

@@ -40,7 +40,7 @@ pub fn mark_joined(data_dir: &Path, cluster: ClusterId) -> io::Result<()> {
 }
 
 /// The cluster in the mark of a data directory, if there is one. Blocking.
-pub fn marked_joined(data_dir: &Path) -> io::Result<Option<ClusterId>> {
+pub fn joined_cluster(data_dir: &Path) -> io::Result<Option<ClusterId>> {
     JoinedCluster::read(&LocalDisk, data_dir).map(|joined| joined.0)
 }
 

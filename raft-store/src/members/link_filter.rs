@@ -7,7 +7,7 @@ use domain::NodeName;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use transport::{Hold, Link, PeerName};
+use transport::{Link, LinkGuard, PeerName};
 
 use super::Members;
 use crate::store::{Store, upgrade};
@@ -22,7 +22,7 @@ impl Store {
         let (passed, links) = mpsc::channel(incoming.max_capacity());
         let (store, shutdown) = (self.downgrade(), self.shutdown_token());
         self.tasks().spawn(async move {
-            let (mut open, mut unknown) = (Vec::<(PeerName, Hold)>::new(), JoinSet::new());
+            let (mut open, mut unknown) = (Vec::<(PeerName, LinkGuard)>::new(), JoinSet::new());
             let mut leader_view = tokio::time::interval(MEMBERSHIP_CHECK_INTERVAL);
             loop {
                 let link = tokio::select! {
@@ -35,7 +35,7 @@ impl Store {
                     Some(Ok(Some(link))) = unknown.join_next() => link,
                     _ = leader_view.tick() => {
                         let Some(store) = upgrade(&store) else { return };
-                        open.retain(|(peer, hold)| !hold.is_over() && store.membership().is_member_name(peer));
+                        open.retain(|(peer, hold)| !hold.is_closed() && store.membership().is_member_name(peer));
                         continue;
                     }
                 };
@@ -78,7 +78,7 @@ async fn wait_for(store: Store, link: Link) -> Option<Link> {
 impl Members {
     fn is_member_name(&self, peer: &PeerName) -> bool {
         let state = &self.view.current().state;
-        let in_state = |name: NodeName| state.member_of_name(&name).is_some();
+        let in_state = |name: NodeName| state.find_member(&name).is_some();
         if peer.as_str().parse().is_ok_and(in_state) {
             return true;
         }

@@ -34,15 +34,15 @@ use transport::ca::Signer;
 
 pub(crate) use address_book::AddressBook;
 pub(crate) use hand_over::hand_over_on_low_disk;
-pub use join::{JoinError, Newcomer, Papers};
+pub use join::{JoinCredentials, JoinError, JoiningNode};
 pub(crate) use join_token::hash;
-pub use join_token::{NoTicket, Ticket};
+pub use join_token::{InvalidJoinTicket, JoinTicket};
 pub(crate) use joined::JoinedCluster;
-pub use joined::{mark_joined, marked_joined};
+pub use joined::{joined_cluster, mark_joined};
 pub(crate) use manager::run as manage;
 pub use messages::{Member, MembersError, Role};
 pub(crate) use messages::{MembersReply, MembersRequest};
-pub use removal::Removed;
+pub use removal::RemovalNotice;
 pub(crate) use removal::run as watch_for_removal;
 pub use rules::Voting;
 pub(crate) use rules::VotingRules;
@@ -69,7 +69,7 @@ pub(crate) struct Members {
     /// When this node last heard from a leader.
     pub leader_contact: watch::Receiver<Instant>,
     /// Set once this node knows that it was removed.
-    pub removed: watch::Sender<Option<Removed>>,
+    pub removed: watch::Sender<Option<RemovalNotice>>,
     pub observations: Mutex<TermObservations>,
     /// Callers that other members have vouched for. Locked while the members are asked about a caller that
     /// this node does not know.

@@ -17,7 +17,7 @@ const SILENT_ELECTIONS: u32 = 4;
 
 /// This node was removed from its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Removed {
+pub struct RemovalNotice {
     /// Never used again.
     pub node: NodeId,
     /// The name that the node had.
@@ -90,7 +90,7 @@ impl Members {
     }
 
     fn publish_removal(&self, name: String) {
-        self.removed.send_replace(Some(Removed { node: NodeId(self.id()), name }));
+        self.removed.send_replace(Some(RemovalNotice { node: NodeId(self.id()), name }));
     }
 
     /// Asks all members. Returns the name under which this node was removed, if one of them reports that.

@@ -53,7 +53,7 @@ impl Members {
     fn may_change(&self, bearer: Option<&Bearer>) -> Result<(), Denial> {
         let state = &self.view.current().state;
         match bearer {
-            None if !state.names_persons() => Ok(()),
+            None if !state.forwards_tokens() => Ok(()),
             None => Err(Denial::NoToken(Right::Admin)),
             Some(bearer) => {
                 let (token, _) = state.find_token(&bearer.hash()).ok_or(Denial::UnknownToken)?;
@@ -97,7 +97,7 @@ impl Members {
         };
         let changes = !matches!(ask, MembersRequest::List);
         let mut connection = Connection::new(self.caller.clone(), leader, address);
-        let request = match bearer.filter(|_| self.view.current().state.names_persons()) {
+        let request = match bearer.filter(|_| self.view.current().state.forwards_tokens()) {
             Some(bearer) => Request::MembersFor(bearer.clone(), ask),
             None => Request::Members(ask),
         };

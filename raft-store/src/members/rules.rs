@@ -55,12 +55,12 @@ impl VotingRules {
 
     /// Replaces this node's values with the cluster's, so that one node's setting cannot demote a voter.
     pub(crate) fn with_cluster_settings(self, state: &ClusterState) -> Self {
-        let agreed = state.agreed(&MAX_VOTERS);
-        let largest = self.max_voters.max(state.largest(&MAX_VOTERS) as usize);
+        let agreed = state.agreed_setting(&MAX_VOTERS);
+        let largest = self.max_voters.max(state.largest_setting(&MAX_VOTERS) as usize);
         Self {
             max_voters: agreed.map_or(largest, |agreed| agreed as usize),
             spared_voters: if agreed.is_some() { largest } else { usize::MAX },
-            dead_after: self.dead_after.max(Duration::from_millis(state.largest(&DEAD_AFTER_MS))),
+            dead_after: self.dead_after.max(Duration::from_millis(state.largest_setting(&DEAD_AFTER_MS))),
             ..self
         }
     }

@@ -2,7 +2,7 @@
 
 use domain::NodeId;
 
-use super::{Member, MembersError, MembersReply, MembersRequest, Removed, Role};
+use super::{Member, MembersError, MembersReply, MembersRequest, RemovalNotice, Role};
 use crate::store::Store;
 
 impl Store {
@@ -24,7 +24,7 @@ impl Store {
 
     /// Names the term whose leader says that it has no majority, or None. Such a leader still sends heartbeats, so the
     /// followers that it reaches cannot tell by themselves.
-    pub fn set_powerless_term(&self, term: Option<u64>) {
+    pub fn set_quorumless_term(&self, term: Option<u64>) {
         self.membership().observations().powerless_term = term;
     }
 
@@ -46,7 +46,7 @@ impl Store {
     /// All members as this node knows them, without asking anybody. Only a leader knows who is silent or behind.
     #[must_use]
     pub fn known_members(&self) -> Vec<Member> {
-        self.membership().list(self.leads())
+        self.membership().list(self.is_leader())
     }
 
     /// Why a member runs, but refuses the links of this node.
@@ -63,13 +63,13 @@ impl Store {
 
     /// Whether this node leads and a majority follows it.
     #[must_use]
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.live_leader() == Some(NodeId(self.membership().id()))
     }
 
     /// Call this before metrics are read. Raft reports no change when a leader loses its majority.
     pub fn record_leadership(&self) {
-        metrics::gauge!(crate::metrics::LEADER).set(f64::from(u8::from(self.leads())));
+        metrics::gauge!(crate::metrics::LEADER).set(f64::from(u8::from(self.is_leader())));
     }
 
     /// Removes a member forever, if the others are a safe majority without it. The removal is committed when
@@ -103,7 +103,7 @@ impl Store {
 
     /// Resolves when this node knows that it was removed from its cluster. The process must stop then, and
     /// starting it again does not help.
-    pub async fn removed(&self) -> Removed {
+    pub async fn removed(&self) -> RemovalNotice {
         let mut removed = self.membership().removed.subscribe();
         match removed.wait_for(Option::is_some).await.map(|removed| removed.clone()) {
             Ok(Some(removed)) => removed,

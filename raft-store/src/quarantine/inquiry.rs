@@ -12,7 +12,7 @@ use super::rules::{RecoveryTarget, VoterStatus, bound, needed_learners};
 use super::{Quarantine, Stage};
 use crate::LogStore;
 use crate::connection::Connection;
-use crate::log::Doubt;
+use crate::log::LogDoubt;
 use crate::members::{Members, MembersReply, MembersRequest, Role};
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{Request, Response};
@@ -33,7 +33,7 @@ pub(crate) fn is_status_query(request: &VoteRequest<TypeConfig>) -> bool {
 }
 
 /// Runs until the quarantine has ended.
-pub(crate) async fn run(quarantine: Quarantine, doubt: Doubt, members: Arc<Members>, log: LogStore) {
+pub(crate) async fn run(quarantine: Quarantine, doubt: LogDoubt, members: Arc<Members>, log: LogStore) {
     let remind = async {
         loop {
             if let Some(why) = quarantine.explain() {
@@ -60,7 +60,7 @@ struct Inquiry<'a> {
 }
 
 impl Inquiry<'_> {
-    async fn run(&self, doubt: Doubt) -> io::Result<()> {
+    async fn run(&self, doubt: LogDoubt) -> io::Result<()> {
         let (raft, timings) = (&self.members.raft, self.members.timings);
         // By then, an election in which this node cast a vote that it has lost is won or over.
         tokio::time::sleep(timings.election).await;

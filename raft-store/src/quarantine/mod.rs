@@ -13,7 +13,7 @@ use openraft::alias::LogIdOf;
 
 pub(crate) use inquiry::{is_status_query, run, status_query};
 
-use crate::log::Doubt;
+use crate::log::LogDoubt;
 use crate::types::TypeConfig;
 
 type LastEntry = Option<LogIdOf<TypeConfig>>;
@@ -30,7 +30,7 @@ pub(crate) struct Quarantine(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    stage: Option<(Doubt, Stage)>,
+    stage: Option<(LogDoubt, Stage)>,
     /// The highest commit index that a leader has sent. Every valid candidate has that entry, so requiring it is
     /// safe, and it protects a node that has not noticed its own data loss.
     committed: LastEntry,
@@ -45,7 +45,7 @@ enum Stage {
 }
 
 impl Quarantine {
-    pub(crate) fn new(doubt: Option<Doubt>) -> Self {
+    pub(crate) fn new(doubt: Option<LogDoubt>) -> Self {
         let stage = doubt.map(|doubt| (doubt, Stage::Asking(Vec::new())));
         Self(Arc::new(Mutex::new(Inner { stage, committed: None })))
     }

@@ -77,7 +77,7 @@ async fn cluster(dir: &std::path::Path) -> Result<(Alone, Connector)> {
         node.store.propose(command).await?.accepted()?;
     }
     let mut applied = node.store.applied();
-    let agreed = applied.wait_for(|_| node.store.state().names_persons());
+    let agreed = applied.wait_for(|_| node.store.state().forwards_tokens());
     tokio::time::timeout(PEER_TIMEOUT, agreed).await??;
     let peer = caller(dir, identity(dir, "peer")?, PEER)?;
     Ok((node, peer))

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, AttemptReport, BootId, Capacity, Command, Fence, JobId, NodeFacts, NodeId, Progress,
+    AttemptId, AttemptReport, BootId, Capacity, Command, Fence, JobId, NodeId, NodeRegistration, Progress,
     Resources, RunId, Timestamp, TokenId,
 };
 use tokio::sync::mpsc;
@@ -43,7 +43,7 @@ impl Alone {
         let port = Port::bind("127.0.0.1:0", mine.clone(), Limits::default()).await?;
         let addr = port.local_addr()?.to_string();
         let incoming = port.incoming(Protocol::Raft)?;
-        let (of_actors, strangers) = (port.incoming(Protocol::Actors)?, port.strangers()?);
+        let (of_actors, strangers) = (port.incoming(Protocol::Actors)?, port.join_connections()?);
         let signer = ca::Signer::load(&dir.join("ca/ca.pem"), &dir.join("ca/ca-key.pem"))?;
         let mut tasks = JoinSet::new();
         tasks.spawn(port.run(CancellationToken::new()));
@@ -65,7 +65,7 @@ impl Alone {
             compaction: Compaction::default(),
         })
         .await?;
-        store.let_in(strangers, Some(signer));
+        store.accept_joins(strangers, Some(signer));
         let actors = store.members_only(of_actors);
         Ok(Self { store, addr, mine, actors, _port: tasks })
     }
@@ -106,7 +106,7 @@ impl Alone {
 
 /// The command with which a node of this release registers.
 pub(crate) fn register(node: u64, name: &str, version: &str) -> Command {
-    Command::RegisterNode(NodeFacts {
+    Command::RegisterNode(NodeRegistration {
         node: NodeId(node),
         name: name.parse().expect("a good name"),
         boot: BootId(1),

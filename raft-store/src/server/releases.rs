@@ -12,7 +12,7 @@ const SECOND: Release = Release { major: 0, minor: 2 };
 
 /// A command of release 0.2.
 fn later() -> Command {
-    Reseal { repo: RepoId(1), was: Sealed::default(), now: Sealed::default() }.into()
+    Reseal { repo: RepoId(1), old: Sealed::default(), new: Sealed::default() }.into()
 }
 
 #[tokio::test]

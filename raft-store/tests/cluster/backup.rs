@@ -8,13 +8,14 @@ use std::time::Instant;
 
 use domain::invariants::check_state;
 use domain::{
-    Access, AttemptId, AttemptReport, BootId, CacheEntry, Capacity, ClusterId, ClusterState, Command,
-    DeliveryId, Entry, Event, EventKind, Fence, JobId, JobState, NewJob, NewRun, NodeFacts, NodeId, Outcome,
-    Placement, Progress, Reply, RepoId, Resources, RunId, Sealed, SpecBytes, StatusApi, Timestamp, TokenId,
+    AttemptId, AttemptReport, BootId, CacheEntry, Capacity, ClusterId, ClusterState, Command, DeliveryId,
+    Entry, Event, EventKind, Fence, ForgeAccess, JobId, JobState, NewJob, NewRun, NodeId, NodeRegistration,
+    Outcome, Placement, Progress, Reply, RepoId, Resources, RunId, Sealed, SpecBytes, StatusApi, Timestamp,
+    TokenId,
 };
-use raft_store::backup::{Backup, BackupError, Restored, Taken};
+use raft_store::backup::{Backup, BackupError, CapturedState, RestoreSummary};
 use raft_store::recovery::RecoverError;
-use raft_store::{Applied, NodeAddress};
+use raft_store::{AppliedState, NodeAddress};
 
 use super::nodes::{Nodes, Result};
 
@@ -28,7 +29,7 @@ fn job(run: u64) -> JobId {
 }
 
 fn register(node: NodeId) -> Command {
-    Command::RegisterNode(NodeFacts {
+    Command::RegisterNode(NodeRegistration {
         node,
         name: "n0".parse().expect("a good name"),
         boot: BootId(1),
@@ -50,7 +51,7 @@ fn submit(run: u64) -> Command {
         key: format!("token:{run}"),
         digest: [run as u8; 32],
         sender: "somebody".to_owned(),
-        run: NewRun::of(id, "a job that was done", vec![NewJob::named("build")], specs),
+        run: NewRun::new(id, "a job that was done", vec![NewJob::named("build")], specs),
         max_open_jobs: u32::MAX,
     })
 }
@@ -81,8 +82,8 @@ fn write_filled(runs: u64, file: &Path) -> Result {
         let what = Progress::finished(Outcome::Succeeded, "");
         apply(Command::Report(AttemptReport { attempt, fence, node, what }))?;
     }
-    let applied = Arc::new(Applied { index, state: Arc::new(state) });
-    let taken = Taken::new(applied, Default::default(), Timestamp(1_000_000 + index));
+    let applied = Arc::new(AppliedState { index, state: Arc::new(state) });
+    let taken = CapturedState::new(applied, Default::default(), Timestamp(1_000_000 + index));
     Ok(taken.write(BufWriter::new(File::create(file)?))?.end()?)
 }
 
@@ -97,13 +98,13 @@ async fn filled(runs: u64) -> Result<Nodes> {
 
 fn take(nodes: &Nodes, file: &Path) -> Result<Arc<ClusterState>> {
     let store = nodes.store(0);
-    let taken = Taken::of(store, LATER);
+    let taken = CapturedState::from_store(store, LATER);
     taken.write(BufWriter::new(File::create(file)?))?.end()?;
     Ok(store.state())
 }
 
 /// Restores a backup on a node, which becomes the first one of a new cluster, and starts it.
-async fn restore(nodes: &mut Nodes, n: usize, backup: &Backup, has: &[u8; 32]) -> Result<Restored> {
+async fn restore(nodes: &mut Nodes, n: usize, backup: &Backup, has: &[u8; 32]) -> Result<RestoreSummary> {
     let data_dir = nodes.data_dir(n);
     let node = Backup::claim(&data_dir)?;
     let me = NodeAddress { name: format!("n{n}"), cluster_addr: nodes.addr(n).to_owned() };
@@ -165,7 +166,7 @@ fn cache(key: &str, node: NodeId, digest: [u8; 32]) -> Command {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    Command::from(domain::PutCache { repo: REPO, entry, most_bytes: 100 })
+    Command::from(domain::PutCache { repo: REPO, entry, max_bytes: 100 })
 }
 
 /// Commands in order, for the entries from `next` on. One push has become a finished run whose status is not
@@ -178,15 +179,15 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             repo: REPO,
             key: key.to_owned(),
             digest: [id.0 as u8; 32],
-            event: Event::of(EventKind::Push),
+            event: Event::new(EventKind::Push),
             only_path: String::new(),
         })
     };
     let failed =
-        NewRun { error: Some("ci.yml:1:1: no".to_owned()), ..NewRun::of(RunId(9), "ci", vec![], vec![]) };
+        NewRun { error: Some("ci.yml:1:1: no".to_owned()), ..NewRun::new(RunId(9), "ci", vec![], vec![]) };
     vec![
         Command::from(domain::PutRepo {
-            access: Access { status: Some(status), ..Access::default() },
+            access: ForgeAccess { status: Some(status), ..ForgeAccess::default() },
             approve_forks: true,
             ..domain::PutRepo::new(
                 REPO,
@@ -273,11 +274,11 @@ async fn cut_or_changed_backup_and_foreign_file_are_refused() -> Result {
     }
     assert!(refused(&[&whole[..], b"x"].concat()).to_string().contains("data after its end"));
     for other in [&b""[..], b"TROUPES1 is another file", b"#!/bin/sh\necho something\n"] {
-        assert!(matches!(refused(other), BackupError::Foreign));
+        assert!(matches!(refused(other), BackupError::NotABackup));
     }
     let mut later = whole.clone();
     later[8] = 2;
-    assert!(matches!(refused(&later), BackupError::Later { found: 2, known: 1 }));
+    assert!(matches!(refused(&later), BackupError::NewerFormat { found: 2, known: 1 }));
     std::fs::write(&file, &whole)?;
     assert_eq!(Backup::open(&file)?.contents().about.runs, 3);
     match Backup::claim(&nodes.data_dir(0)) {

@@ -31,7 +31,7 @@ fn submit(spec: usize, label: usize) -> Command {
     let labels = domain::Labels::from_iter(["x".repeat(label)]);
     let job = domain::NewJob { labels, ..domain::NewJob::named("big") };
     let specs = vec![domain::SpecBytes(vec![0; spec].into())];
-    let run = domain::NewRun::of(domain::RunId(1), "", vec![job], specs);
+    let run = domain::NewRun::new(domain::RunId(1), "", vec![job], specs);
     let (key, sender) = (String::new(), String::new());
     Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 10 })
 }

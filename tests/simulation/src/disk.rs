@@ -378,7 +378,7 @@ impl Disk for MemoryDisk {
         Ok(if self.lock().full { NOTHING } else { DEFAULT_FREE_BYTES })
     }
 
-    fn later(&self, job: Job) {
+    fn spawn_blocking(&self, job: Job) {
         let disk = self.clone();
         let (begun, latency) = {
             let mut state = self.lock();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::{
     AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, Condition, Fence, JobId, Labels,
-    NewJob, NewRun, NodeFacts, NodeId, Outcome, Placement, Progress, Reply, RepoId, Resources, RunId, Sealed,
-    SpecBytes, Timestamp,
+    NewJob, NewRun, NodeId, NodeRegistration, Outcome, Placement, Progress, Reply, RepoId, Resources, RunId,
+    Sealed, SpecBytes, Timestamp,
 };
 use raft_store::{Committed, ProposeError, Store};
 
@@ -182,8 +182,8 @@ pub fn is_done(reply: &Reply) -> bool {
     }
 }
 
-fn worker() -> Option<NodeFacts> {
-    Some(NodeFacts {
+fn worker() -> Option<NodeRegistration> {
+    Some(NodeRegistration {
         node: WORKER,
         name: "worker".parse().ok()?,
         boot: BootId(1),
@@ -206,9 +206,9 @@ fn new_run(run: u64) -> NewRun {
         labels: Labels::default(),
         resources: Resources::default(),
         priority: 0,
-        retry: domain::Retry::of_losses(5),
+        retry: domain::Retry::only_on_loss(5),
         ..NewJob::named("job")
     };
     let spec = SpecBytes(Arc::from(&[run as u8; 200][..]));
-    NewRun::of(RunId(u128::from(run)), &format!("run {run}"), vec![job], vec![spec])
+    NewRun::new(RunId(u128::from(run)), &format!("run {run}"), vec![job], vec![spec])
 }

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use domain::{Notification, NotificationId, Target};
-use notify::Reached;
+use domain::{Notification, NotificationId, NotificationTarget};
+use notify::DeliveredAddresses;
 use tokio::time::Instant;
 
 use crate::queue::retry::RetryState;
@@ -15,15 +15,15 @@ pub(super) type PendingNotification<'a> = (&'a NotificationId, &'a Notification)
 #[derive(Debug)]
 pub(super) struct Lane {
     /// The target that the pause is for.
-    target: Target,
+    target: NotificationTarget,
     pause: RetryState,
     is_sending: bool,
     /// When each message last failed, and which recipients already have it.
-    failed: HashMap<NotificationId, (Instant, Reached)>,
+    failed: HashMap<NotificationId, (Instant, DeliveredAddresses)>,
 }
 
 impl Lane {
-    pub(super) fn new(target: &Target, now: Instant) -> Self {
+    pub(super) fn new(target: &NotificationTarget, now: Instant) -> Self {
         Self {
             target: target.clone(),
             pause: RetryState::new(now),
@@ -36,10 +36,10 @@ impl Lane {
     /// order. The others take turns, so that a message that is always refused does not block them.
     pub(super) fn take_next<'a>(
         &mut self,
-        target: &Target,
+        target: &NotificationTarget,
         pending: impl Iterator<Item = PendingNotification<'a>>,
         now: Instant,
-    ) -> Option<(PendingNotification<'a>, Reached)> {
+    ) -> Option<(PendingNotification<'a>, DeliveredAddresses)> {
         if self.is_sending {
             return None;
         }
@@ -71,7 +71,7 @@ impl Lane {
     pub(super) fn failed(
         &mut self,
         id: NotificationId,
-        reached: Reached,
+        reached: DeliveredAddresses,
         retry_after: Duration,
         jitter: f64,
         now: Instant,

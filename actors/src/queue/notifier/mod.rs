@@ -10,9 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::limits::NOTIFICATION_MILLIS;
-use domain::{ClusterState, Effect, Notification, NotificationId, ReportNotification, SendResult, Target};
+use domain::{
+    ClusterState, Effect, Notification, NotificationId, NotificationTarget, ReportNotification, SendResult,
+};
 use metrics::{counter, gauge};
-use notify::{Failure, Reached};
+use notify::{DeliveredAddresses, Failure};
 use ractor::ActorProcessingErr;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
@@ -30,7 +32,7 @@ const PARTLY_SENT_MILLIS: u64 = 30 * 60 * 1000;
 
 struct SendOutcome {
     id: NotificationId,
-    reached: Reached,
+    reached: DeliveredAddresses,
     /// None if the message has left the state.
     retry_after: Option<Duration>,
 }
@@ -85,8 +87,8 @@ async fn send(
     queue: QueueContext,
     id: NotificationId,
     message: Notification,
-    target: Target,
-    mut reached: Reached,
+    target: NotificationTarget,
+    mut reached: DeliveredAddresses,
 ) -> SendOutcome {
     let max_age = if reached.is_empty() { NOTIFICATION_MILLIS } else { PARTLY_SENT_MILLIS };
     let sent = queue.notify_settings().send((&id, &message), &target, &mut reached).await;
@@ -121,10 +123,10 @@ fn count_dropped(state: &ClusterState, rule: &Arc<str>) {
     }
 }
 
-fn count_outcome(target: &Target, outcome: &'static str) {
+fn count_outcome(target: &NotificationTarget, outcome: &'static str) {
     let channel = match target {
-        Target::Webhook { .. } => "webhook",
-        Target::Mail { .. } => "mail",
+        NotificationTarget::Webhook { .. } => "webhook",
+        NotificationTarget::Mail { .. } => "mail",
     };
     counter!(NOTIFICATIONS_SENT, "channel" => channel, "outcome" => outcome).increment(1);
 }

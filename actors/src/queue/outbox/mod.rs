@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use domain::{ClusterState, Command, Effect, Fence, JobId, JobStatusSent, RepoId, ReportStatus, RunId};
 use forge::Forge;
-use forge::status::{self, Next, State, Status};
+use forge::status::{self, RetryDecision, State, Status};
 use metrics::{counter, gauge};
 use ractor::ActorProcessingErr;
 use tokio::sync::broadcast::error::RecvError;
@@ -59,7 +59,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 }
 
 async fn drain(queue: &QueueContext, stop: &CancellationToken) -> Result<(), ActorProcessingErr> {
-    let client = ForgeClient::new(queue.options.outbox.patience)?;
+    let client = ForgeClient::new(queue.options.outbox.timeout)?;
     let mut effects = queue.replica.effects();
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -226,13 +226,13 @@ async fn send(
     let ForgeResponse { next, why, code, .. } = match request {
         Ok(request) => client.send(message.forge, request).await,
         Err(unsendable) => {
-            let next = Next::Never { why: unsendable.to_string() };
+            let next = RetryDecision::GiveUp { why: unsendable.to_string() };
             ForgeResponse { next, why: String::new(), code: 0, link: None }
         }
     };
     let refusal = match next {
-        Next::Done => None,
-        Next::Again { after_seconds } => {
+        RetryDecision::Done => None,
+        RetryDecision::Retry { after_seconds } => {
             count_outcome(message.forge, "again");
             let failure = match after_seconds {
                 0 if code != 0 => Failure::Answered,
@@ -240,7 +240,7 @@ async fn send(
             };
             return sent(SendOutcome::Retry { failure, why });
         }
-        Next::Never { why } => {
+        RetryDecision::GiveUp { why } => {
             // A server may echo the token.
             let why = why.replace(&token, "***");
             tracing::warn!(%run, repository = message.name, why, "forge refused a commit status; giving up");

@@ -140,7 +140,11 @@ pub(crate) const MULTI_SEGMENT: [&str; 2] = ["repo", "path"];
 pub(crate) const LIMIT: Parameter = Parameter {
     name: "limit",
     description: "Maximum number of entries in the page.",
-    values: Values::Integer { min: 1, max: page::MAX as u64, default: Some(page::DEFAULT as u64) },
+    values: Values::Integer {
+        min: 1,
+        max: page::MAX_LIMIT as u64,
+        default: Some(page::DEFAULT_LIMIT as u64),
+    },
 };
 
 /// The cursor of a list whose ids match this pattern.

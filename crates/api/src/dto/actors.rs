@@ -1,6 +1,6 @@
 //! Actors of a node as the API shows them.
 
-use actors::health::{Actor, Standing};
+use actors::health::{Actor, ActorStatus};
 use actors::runner::RunnerStatus;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,10 +37,10 @@ pub enum ActorState {
 
 impl From<Actor> for ActorView {
     fn from(actor: Actor) -> Self {
-        let (state, last) = match actor.standing {
-            Standing::Running { last, .. } => (ActorState::Running, last),
-            Standing::Restarting { last, .. } => (ActorState::Restarting, last),
-            Standing::GivenUp { last } => (ActorState::GivenUp, last),
+        let (state, last) = match actor.status {
+            ActorStatus::Running { last, .. } => (ActorState::Running, last),
+            ActorStatus::Restarting { last, .. } => (ActorState::Restarting, last),
+            ActorStatus::GivenUp { last } => (ActorState::GivenUp, last),
         };
         Self {
             name: actor.name.to_owned(),

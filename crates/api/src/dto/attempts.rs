@@ -4,7 +4,7 @@ use domain::{Attempt, AttemptId, ClusterState, JobId, JobSpec};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use storage::artifacts::Entry;
-use storage::artifacts::catalog::Listed;
+use storage::artifacts::catalog::ListedArtifact;
 
 use super::names::{self, ATTEMPT_ID, JOB_ID, LEVELS, NODE_ID, SHA256};
 use super::{outcome, time};
@@ -120,7 +120,7 @@ pub(crate) fn step_specs(state: &ClusterState, job: JobId) -> Vec<domain::StepSp
 
 impl ArtifactView {
     #[must_use]
-    pub fn from_entry(artifact: &Listed, file: Entry) -> Self {
+    pub fn from_entry(artifact: &ListedArtifact, file: Entry) -> Self {
         let (sha256, mode) = (hex::encode(file.digest), artifact.entry.map(|_| file.mode));
         Self { name: artifact.name.clone(), path: file.path, size: file.size, sha256, mode }
     }
@@ -155,9 +155,9 @@ pub struct RunArtifactView {
 
 impl RunArtifactView {
     #[must_use]
-    pub fn from_state(state: &ClusterState, artifact: Listed) -> Self {
+    pub fn from_state(state: &ClusterState, artifact: ListedArtifact) -> Self {
         let ((files, size), id) = (artifact.contents.totals(), artifact.id());
-        let Listed { attempt, name, entry, .. } = artifact;
+        let ListedArtifact { attempt, name, entry, .. } = artifact;
         Self {
             id,
             name,

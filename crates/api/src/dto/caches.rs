@@ -54,7 +54,7 @@ impl CacheView {
             sha256: hex::encode(entry.digest),
             node: entry.node.to_string(),
             node_name: state.member_name(entry.node).map(ToString::to_string).unwrap_or_default(),
-            available: state.can_be_had(entry),
+            available: state.is_cache_available(entry),
             created_at: entry.created_at.0,
             used_at: entry.used_at.0,
         }

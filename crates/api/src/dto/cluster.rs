@@ -74,7 +74,7 @@ pub struct NodeView {
 
 impl NodeView {
     pub fn from_state(state: &ClusterState, id: NodeId, node: &Node, condition: Option<&Condition>) -> Self {
-        let (traits, used) = (state.traits_of(id), state.tally.used(id));
+        let (traits, used) = (state.node_properties(id), state.tally.used(id));
         Self {
             id: id.to_string(),
             name: node.name.to_string(),
@@ -255,7 +255,7 @@ pub struct NewToken {
 /// A new token. This answer is the only one that contains its secret.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "TokenMade")]
-pub struct TokenMade {
+pub struct CreatedToken {
     /// ID of the token.
     #[schemars(extend("pattern" = ULID))]
     pub id: String,

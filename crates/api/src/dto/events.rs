@@ -1,8 +1,8 @@
 //! Changes of runs, jobs and nodes as the API shows them.
 
 use domain::{
-    Change, ChangeId, Changed, ClusterState, JobChange, JobState, NodeChange, NodeId, RepoId, RunChange,
-    RunId, Timestamp,
+    Change, ChangeId, ChangeSubject, ClusterState, JobChange, JobState, NodeChange, NodeId, RepoId,
+    RunChange, RunId, Timestamp,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -84,13 +84,13 @@ impl EventView {
             ..Self::default()
         };
         match change.subject {
-            Changed::Run { run, repo, how } => {
+            ChangeSubject::Run { run, repo, how } => {
                 view.add_run(state, run, repo);
                 if let RunChange::Finished(ended) = how {
                     view.outcome = Some(outcome(ended));
                 }
             }
-            Changed::Job { job, state: after, attempt, node, .. } => {
+            ChangeSubject::Job { job, state: after, attempt, node, .. } => {
                 view.add_run(state, job.run, state.repo_of(job.run));
                 view.job = Some(job.to_string());
                 view.job_name = state.jobs.get(&job).map(|job| job.name.to_string());
@@ -103,7 +103,7 @@ impl EventView {
                     view.add_node(state, node);
                 }
             }
-            Changed::Node { node, drains, .. } => {
+            ChangeSubject::Node { node, drains, .. } => {
                 view.add_node(state, node);
                 view.drain = Some(drains);
             }
@@ -119,9 +119,9 @@ impl EventView {
 
     /// The parts of the type before and after the dot.
     #[must_use]
-    pub fn type_parts(subject: Changed) -> (&'static str, &'static str) {
+    pub fn type_parts(subject: ChangeSubject) -> (&'static str, &'static str) {
         match subject {
-            Changed::Run { how, .. } => (
+            ChangeSubject::Run { how, .. } => (
                 "run",
                 match how {
                     RunChange::Created => "created",
@@ -134,7 +134,7 @@ impl EventView {
                     RunChange::Removed => "removed",
                 },
             ),
-            Changed::Job { how, state, .. } => (
+            ChangeSubject::Job { how, state, .. } => (
                 "job",
                 match how {
                     JobChange::State => state.as_str(),
@@ -147,7 +147,7 @@ impl EventView {
                     JobChange::Steps => "steps",
                 },
             ),
-            Changed::Node { how, .. } => (
+            ChangeSubject::Node { how, .. } => (
                 "node",
                 match how {
                     NodeChange::Registered => "registered",

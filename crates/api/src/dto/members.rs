@@ -98,7 +98,7 @@ pub struct TransferLeader {
 /// The member that leads now.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Leads")]
-pub struct Leads {
+pub struct NewLeader {
     /// ID of the leader.
     #[schemars(extend("pattern" = NODE_ID))]
     pub leader: String,

@@ -32,31 +32,33 @@ pub(crate) use attempts::step_specs;
 pub use attempts::{AnnotationView, ArtifactView, AttemptView, RunArtifactView, StepView};
 pub use caches::{CacheCursor, CacheView, CachesRemoved, InvalidCacheCursor};
 pub use cluster::{
-    ClusterView, Drain, Lag, NewToken, NodeView, Ready, TokenMade, TokenRevoked, TokenRight, TokenView,
+    ClusterView, CreatedToken, Drain, Lag, NewToken, NodeView, Ready, TokenRevoked, TokenRight, TokenView,
 };
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent};
 pub use events::EventView;
 pub use health::{FindingView, HealthView};
 pub use logs::StepEvent;
-pub use members::{Leads, MemberRemoved, MemberRole, MemberView, TransferLeader};
-pub use notifications::{NotifyOn, PutRule, RulePut, RuleRemoved, RuleTested, RuleView};
-pub use policy::{GroupPolicy, PolicyPut, PoolPolicy, PoolStrategy, QueueLimits, QueuePolicy, RepoPolicy};
+pub use members::{MemberRemoved, MemberRole, MemberView, NewLeader, TransferLeader};
+pub use notifications::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
+pub use policy::{
+    GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
+};
 pub use queue::{QueueView, ScopeView, TurnView};
 pub use repos::{
-    Accepted, DeliveryCancelled, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutSecret, PutStatuses, RepoPut,
-    RepoRemoved, RepoView, STATUS_FORGES, SecretLimitsView, SecretNames, SecretPut, SecretRemoved,
-    StatusesView,
+    DeliveryCancelled, DeliveryReceipt, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutRepoReply, PutSecret,
+    PutSecretReply, PutStatuses, RepoRemoved, RepoView, STATUS_FORGES, SecretLimitsView, SecretNames,
+    SecretRemoved, StatusesView,
 };
 pub use requirements::RequirementsView;
 pub use runs::{
-    ActionView, Approving, Cancelling, JobView, MAX_CPU_MILLIS, MAX_IMAGE_BYTES, MAX_MEMORY_MIB,
-    MAX_NAME_BYTES, MAX_PRIORITY, MAX_TIMEOUT_SECONDS, MIN_CPU_MILLIS, MIN_MEMORY_MIB, Pausing, Resuming,
-    Reviewed, RunMade, RunView, Submit,
+    ActionView, ApproveReply, CancelReply, CreatedRun, JobView, MAX_CPU_MILLIS, MAX_IMAGE_BYTES,
+    MAX_MEMORY_MIB, MAX_NAME_BYTES, MAX_PRIORITY, MAX_TIMEOUT_SECONDS, MIN_CPU_MILLIS, MIN_MEMORY_MIB,
+    PauseReply, ResumeReply, ReviewReply, RunView, Submit,
 };
 pub use secret_keys::SecretKeyView;
 pub use sessions::SignInLink;
 pub use settings::{
-    EnvironmentPut, EnvironmentRemoved, EnvironmentView, PutEnvironment, PutVariable, VariablePut,
+    EnvironmentRemoved, EnvironmentView, PutEnvironment, PutEnvironmentReply, PutVariable, PutVariableReply,
     VariableRemoved, VariableView,
 };
 pub use storage::{LostItem, LostOutputView, NodeStorageView, StorageView};

@@ -1,7 +1,7 @@
 //! Notification rules as the API shows them. No answer contains the URL of a webhook or a stored secret.
 
 use domain::limits::MAX_RULE_ITEMS;
-use domain::{ClusterState, RuleRecord, Target};
+use domain::{ClusterState, NotificationTarget, RuleRecord};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -77,8 +77,8 @@ impl RuleView {
     pub fn from_state(state: &ClusterState, name: &str, record: &RuleRecord) -> Self {
         let rule = &record.rule;
         let (server, mail) = match &rule.target {
-            Target::Webhook { server, .. } => (Some(server.clone()), Vec::new()),
-            Target::Mail { to } => (None, to.clone()),
+            NotificationTarget::Webhook { server, .. } => (Some(server.clone()), Vec::new()),
+            NotificationTarget::Mail { to } => (None, to.clone()),
         };
         let on =
             [rule.on_failure.then_some(NotifyOn::Failure), rule.on_recovery.then_some(NotifyOn::Recovery)];
@@ -104,7 +104,7 @@ impl RuleView {
 /// Answer to adding or replacing a notification rule.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RulePut")]
-pub struct RulePut {
+pub struct PutRuleReply {
     /// Name of the rule.
     pub name: String,
     /// True if the rule existed before.
@@ -123,7 +123,7 @@ pub struct RuleRemoved {
 /// Answer to testing a notification rule.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RuleTested")]
-pub struct RuleTested {
+pub struct RuleTestResult {
     /// True if the receiver accepted the message.
     pub sent: bool,
     /// Why it did not.

@@ -183,7 +183,7 @@ pub enum PoolStrategy {
 /// Answer to replacing the queue's policy.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "PolicyPut")]
-pub struct PolicyPut {
+pub struct PutPolicyReply {
     /// Names that match nothing now, and limits of 0. The policy applies nevertheless.
     pub warnings: Vec<String>,
 }
@@ -229,7 +229,7 @@ impl QueuePolicy {
     ///
     /// # Errors
     /// Says what is wrong, and with which key.
-    pub fn checked(&self) -> Result<Policy, String> {
+    pub fn to_policy(&self) -> Result<Policy, String> {
         let allowance = |it: &RepoPolicy| Allowance { weight: it.weight, limits: it.limits() };
         let default = Policy::default();
         let mut policy = Policy {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Absences, ClusterState, Meter, Scope, Standing, Timestamp, Waits};
+use domain::{ClusterState, Meter, Scope, ScopeUsage, Timestamp, UnavailableNodes, WaitExplainer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -65,14 +65,19 @@ pub struct TurnView {
 
 impl QueueView {
     #[must_use]
-    pub fn from_state(state: &ClusterState, now: Timestamp, absences: Absences, limit: usize) -> Self {
+    pub fn from_state(
+        state: &ClusterState,
+        now: Timestamp,
+        absences: UnavailableNodes,
+        limit: usize,
+    ) -> Self {
         Self {
             queued: state.queue.len(),
             aging_seconds: state.policy().aging_seconds,
             preemptions_per_hour: state.policy().preemptions_per_hour,
             recent_preemptions: state.recent_events(&Meter::Preemptions, now),
             scopes: state
-                .standings(now)
+                .scope_usages(now)
                 .iter()
                 .map(|standing| ScopeView::from_state(state, standing))
                 .collect(),
@@ -84,13 +89,18 @@ impl QueueView {
 impl TurnView {
     /// Cost: O(`most` × nodes + queued jobs that were tried before).
     #[must_use]
-    pub fn first(state: &ClusterState, now: Timestamp, absences: Absences, limit: usize) -> Vec<Self> {
-        let (waits, mut positions) = (Waits::with_absences(state, now, absences), BTreeMap::new());
+    pub fn first(
+        state: &ClusterState,
+        now: Timestamp,
+        absences: UnavailableNodes,
+        limit: usize,
+    ) -> Vec<Self> {
+        let (waits, mut positions) = (WaitExplainer::with_absences(state, now, absences), BTreeMap::new());
         let turns = state.turns().take(limit).filter_map(|turn| {
             let share = state.share_of(state.repo_of(turn.job.run));
             Some(Self {
                 job: JobView::from_state(state, &waits, turn.job, state.jobs.get(&turn.job)?),
-                share: state.scope_in_words(&share),
+                share: state.describe_scope(&share),
                 position: *positions.entry(share).and_modify(|last| *last += 1).or_insert(1),
                 due_at: turn.due.0,
             })
@@ -100,7 +110,7 @@ impl TurnView {
 }
 
 impl ScopeView {
-    pub(super) fn from_state(state: &ClusterState, standing: &Standing) -> Self {
+    pub(super) fn from_state(state: &ClusterState, standing: &ScopeUsage) -> Self {
         let (kind, name) = match &standing.scope {
             Scope::Cluster => ("cluster", None),
             Scope::Group(name) => ("group", Some(name.to_string())),
@@ -111,7 +121,7 @@ impl ScopeView {
         Self {
             kind: kind.to_owned(),
             name,
-            title: state.scope_in_words(&standing.scope),
+            title: state.describe_scope(&standing.scope),
             weight: standing.weight,
             limits: QueueLimits::new(standing.limits),
             active: standing.count.active,

@@ -2,10 +2,15 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use domain::{AttemptId, ClusterState, Condition, Hold, Job, JobId, JobState, Outcome, Waits};
+use domain::{AttemptId, ClusterState, Condition, HoldReason, Job, JobId, JobState, Outcome, WaitExplainer};
 
 /// Why a job is waiting or, once it has finished, why it did not succeed.
-pub(super) fn explain(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) -> Option<String> {
+pub(super) fn explain(
+    state: &ClusterState,
+    waits: &WaitExplainer<'_>,
+    id: JobId,
+    job: &Job,
+) -> Option<String> {
     match job.state {
         JobState::Waiting(_) => {
             let needs = job.needs.iter().filter_map(|index| state.jobs.get(&JobId { index: *index, ..id }));
@@ -17,7 +22,7 @@ pub(super) fn explain(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &
         }
         JobState::Queued => waits.why(id, job).map(|why| why.to_string()),
         JobState::Finished(outcome) => outcome_reason(state, id, job, outcome).filter(|why| !why.is_empty()),
-        JobState::Held => state.hold(id).map(|hold| hold_reason(state, hold, id, job)),
+        JobState::Held => state.hold_reason(id).map(|hold| hold_reason(state, hold, id, job)),
         JobState::Deciding => Some("its expressions are being evaluated".to_owned()),
         JobState::Open => Some("waits for its members".to_owned()),
         JobState::Placed | JobState::Running => {
@@ -35,9 +40,9 @@ pub(super) fn explain(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &
     }
 }
 
-fn hold_reason(state: &ClusterState, hold: Hold, id: JobId, job: &Job) -> String {
+fn hold_reason(state: &ClusterState, hold: HoldReason, id: JobId, job: &Job) -> String {
     match hold {
-        Hold::WaitTimer => {
+        HoldReason::WaitTimer => {
             let (environment, until) =
                 (job.environment.as_deref().unwrap_or_default(), state.backoffs.get(&id));
             format!(
@@ -46,8 +51,8 @@ fn hold_reason(state: &ClusterState, hold: Hold, id: JobId, job: &Job) -> String
                 common::text::rfc3339(until.map_or(0, |at| at.0))
             )
         }
-        Hold::Approval => format!("{}: troupe run approve {}", hold.as_str(), id.run),
-        Hold::Review => {
+        HoldReason::Approval => format!("{}: troupe run approve {}", hold.as_str(), id.run),
+        HoldReason::Review => {
             let environment = job.environment.as_deref().unwrap_or_default();
             format!("{} {environment:?}: troupe job approve {id}", hold.as_str())
         }

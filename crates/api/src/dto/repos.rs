@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use domain::{
-    CloneAs, ClusterState, Delivery, DeliveryId, DeliveryState, EventKind, Repo, RepoId, SecretLimits,
+    CloneCredential, ClusterState, Delivery, DeliveryId, DeliveryState, EventKind, Repo, RepoId, SecretLimits,
 };
 use git::CloneUrl;
 use schemars::JsonSchema;
@@ -215,9 +215,9 @@ impl RepoView {
         // A URL that cannot be parsed cannot be redacted, so show nothing of it.
         let clone_url = CloneUrl::parse(&repo.clone_url).map_or_else(|_| String::new(), |url| url.redacted());
         let cloned_with = match repo.access.clone {
-            CloneAs::Nobody => "nothing",
-            CloneAs::Token(_) => "token",
-            CloneAs::Key(_) => "ssh_key",
+            CloneCredential::Nobody => "nothing",
+            CloneCredential::Token(_) => "token",
+            CloneCredential::Key(_) => "ssh_key",
         };
         let statuses = repo.access.status.as_ref();
         Self {
@@ -285,7 +285,7 @@ impl SecretLimitsView {
     /// Names an unknown event.
     pub fn parse(self) -> Result<SecretLimits, String> {
         let kind = |name: &String| {
-            EventKind::named(name)
+            EventKind::from_name(name)
                 .ok_or_else(|| format!("expected one event such as push, found {name:.80?}"))
         };
         let events = self.events.iter().map(kind).collect::<Result<_, _>>()?;
@@ -310,7 +310,7 @@ impl std::fmt::Display for SecretLimitsView {
 /// Answer to storing a secret.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "SecretPut")]
-pub struct SecretPut {
+pub struct PutSecretReply {
     /// Name of the secret.
     #[schemars(extend("pattern" = SECRET_NAME))]
     pub name: String,
@@ -340,7 +340,7 @@ pub struct SecretNames {
 /// Answer to registering or changing a repository.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RepoPut")]
-pub struct RepoPut {
+pub struct PutRepoReply {
     /// Name of the repository.
     #[schemars(extend("pattern" = REPO_NAME))]
     pub name: String,
@@ -367,7 +367,7 @@ pub struct RepoRemoved {
 /// Answer to a webhook, a dispatch or an event. One webhook can lead to several deliveries.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Accepted")]
-pub struct Accepted {
+pub struct DeliveryReceipt {
     /// ID of the (first) delivery; null if no run follows.
     #[schemars(extend("pattern" = ULID))]
     pub delivery: Option<String>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use domain::limits::MAX_PREFERENCES;
-use domain::{ClusterState, Job, JobId, PinnedAction, Run, RunId, Waits};
+use domain::{ClusterState, Job, JobId, PinnedAction, Run, RunId, WaitExplainer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -127,7 +127,7 @@ fn one_hour() -> u32 {
 /// Answer to submitting or rerunning.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RunMade")]
-pub struct RunMade {
+pub struct CreatedRun {
     /// ID of the new run.
     #[schemars(extend("pattern" = ULID))]
     pub id: String,
@@ -140,7 +140,7 @@ pub struct RunMade {
 /// Answer to cancelling a run.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Cancelling")]
-pub struct Cancelling {
+pub struct CancelReply {
     /// ID of the run.
     #[schemars(extend("pattern" = ULID))]
     pub cancelling: String,
@@ -149,7 +149,7 @@ pub struct Cancelling {
 /// Answer to pausing a run.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Pausing")]
-pub struct Pausing {
+pub struct PauseReply {
     /// ID of the run.
     #[schemars(extend("pattern" = ULID))]
     pub pausing: String,
@@ -158,7 +158,7 @@ pub struct Pausing {
 /// Answer to resuming a run.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Resuming")]
-pub struct Resuming {
+pub struct ResumeReply {
     /// ID of the run.
     #[schemars(extend("pattern" = ULID))]
     pub resuming: String,
@@ -167,7 +167,7 @@ pub struct Resuming {
 /// Answer to approving a run.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Approving")]
-pub struct Approving {
+pub struct ApproveReply {
     /// ID of the run.
     #[schemars(extend("pattern" = ULID))]
     pub approving: String,
@@ -176,7 +176,7 @@ pub struct Approving {
 /// Answer to approving or rejecting a job.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Reviewed")]
-pub struct Reviewed {
+pub struct ReviewReply {
     /// ID of the job.
     #[schemars(extend("pattern" = JOB_ID))]
     pub job: String,
@@ -345,7 +345,7 @@ impl RunView {
     #[must_use]
     pub fn with_jobs(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let (ids, waits) =
-            ((0..run.jobs).map(|index| JobId { run: id, index }), Waits::new(state, crate::now()));
+            ((0..run.jobs).map(|index| JobId { run: id, index }), WaitExplainer::new(state, crate::now()));
         let jobs =
             ids.filter_map(|id| Some(JobView::from_state(state, &waits, id, state.jobs.get(&id)?))).collect();
         Self { jobs, ..Self::brief(state, id, run) }
@@ -429,7 +429,7 @@ pub struct JobView {
 
 impl JobView {
     #[must_use]
-    pub fn from_state(state: &ClusterState, waits: &Waits<'_>, id: JobId, job: &Job) -> Self {
+    pub fn from_state(state: &ClusterState, waits: &WaitExplainer<'_>, id: JobId, job: &Job) -> Self {
         let key = |index| state.jobs.get(&JobId { index, ..id }).map(|other| other.key.to_string());
         let mut devices = BTreeMap::<_, Vec<_>>::new();
         for (kind, device) in state.devices.get(&id).iter().flat_map(|all| all.iter()) {

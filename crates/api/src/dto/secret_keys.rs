@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{ClusterState, KeyId, NodeId};
-use expansion::job_secrets::kept;
+use expansion::job_secrets::stored_secrets;
 use schemars::JsonSchema;
-use secrets::sealed_with;
+use secrets::sealing_key_id;
 use serde::{Deserialize, Serialize};
 
 use super::names::NODE_ID;
@@ -40,8 +40,8 @@ impl SecretKeyView {
         for (_, keys) in state.secret_keys.iter() {
             used.extend(keys.iter().map(|key| (*key, Default::default())));
         }
-        for one in kept(state) {
-            let Some(key) = sealed_with(&one.sealed.0) else { continue };
+        for one in stored_secrets(state) {
+            let Some(key) = sealing_key_id(&one.sealed.0) else { continue };
             let (secrets, repositories) = used.entry(key).or_default();
             *secrets += 1;
             // Until a leader has reported its current key, no key counts as old.
@@ -61,7 +61,7 @@ impl SecretKeyView {
                 secrets,
                 repositories: repositories.into_iter().map(str::to_owned).collect(),
                 first_on: first_on(key),
-                missing_on: state.nodes_without(key).iter().map(ToString::to_string).collect(),
+                missing_on: state.nodes_without_key(key).iter().map(ToString::to_string).collect(),
             })
             .collect();
         all.sort_by_key(|key| !key.current);

@@ -28,7 +28,7 @@ pub struct VariableView {
 /// Answer to storing a variable.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VariablePut")]
-pub struct VariablePut {
+pub struct PutVariableReply {
     /// Name of the variable.
     #[schemars(extend("pattern" = SECRET_NAME))]
     pub name: String,
@@ -98,7 +98,7 @@ impl EnvironmentView {
     }
 
     #[must_use]
-    pub fn approval_in_words(&self) -> &'static str {
+    pub fn describe_approval(&self) -> &'static str {
         match (self.approval, self.prevent_self_review) {
             (true, true) => "by somebody else",
             (true, false) => "needed",
@@ -110,7 +110,7 @@ impl EnvironmentView {
 /// Answer to registering or changing an environment.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "EnvironmentPut")]
-pub struct EnvironmentPut {
+pub struct PutEnvironmentReply {
     /// Name of the environment.
     pub name: String,
     /// True if the environment existed before.

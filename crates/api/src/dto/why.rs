@@ -1,6 +1,8 @@
 //! What a job waits for, or would wait for, as the API shows it.
 
-use domain::{ClusterState, Explanation, Hold, Job, JobId, JobState, NodeId, Reason, Waits};
+use domain::{
+    ClusterState, Explanation, HoldReason, Job, JobId, JobState, NodeId, WaitExplainer, WaitReason,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +84,7 @@ pub struct RejectionView {
 impl WhyView {
     /// None if the job does not exist. Cost: O(nodes + jobs that are due earlier).
     #[must_use]
-    pub fn from_state(state: &ClusterState, waits: &Waits<'_>, id: JobId) -> Option<Self> {
+    pub fn from_state(state: &ClusterState, waits: &WaitExplainer<'_>, id: JobId) -> Option<Self> {
         let job = state.jobs.get(&id)?;
         let (view, explanation) = (JobView::from_state(state, waits, id, job), waits.explain(id));
         let job_reason = view.reason.clone().unwrap_or_default();
@@ -91,9 +93,9 @@ impl WhyView {
             JobState::Waiting(_) => ("needs", job_reason),
             JobState::Deciding => ("deciding", job_reason),
             JobState::Open => ("members", job_reason),
-            JobState::Held => {
-                state.hold(id).map_or_else(|| queued_reason(None), |hold| (hold_code(hold), job_reason))
-            }
+            JobState::Held => state
+                .hold_reason(id)
+                .map_or_else(|| queued_reason(None), |hold| (hold_code(hold), job_reason)),
             JobState::Placed | JobState::Running => running_reason(state, id, job, job_reason),
             JobState::Finished(_) if job_reason.is_empty() => ("finished", "it has finished".to_owned()),
             JobState::Finished(_) => ("finished", job_reason),
@@ -110,22 +112,22 @@ impl WhyView {
     }
 }
 
-fn queued_reason(reason: Option<&Reason>) -> (&'static str, String) {
+fn queued_reason(reason: Option<&WaitReason>) -> (&'static str, String) {
     match reason {
         Some(reason) => (reason.code(), reason.to_string()),
         None => ("ready", "a node has room for it, and no limit is reached".to_owned()),
     }
 }
 
-fn hold_code(hold: Hold) -> &'static str {
+fn hold_code(hold: HoldReason) -> &'static str {
     match hold {
-        Hold::Paused => "paused",
-        Hold::Approval => "approval",
-        Hold::Review => "review",
-        Hold::WaitTimer => "wait_timer",
-        Hold::Backoff => "backoff",
-        Hold::Parallel => "max_parallel",
-        Hold::RunGroup | Hold::JobGroup => "concurrency",
+        HoldReason::Paused => "paused",
+        HoldReason::Approval => "approval",
+        HoldReason::Review => "review",
+        HoldReason::WaitTimer => "wait_timer",
+        HoldReason::Backoff => "backoff",
+        HoldReason::Parallel => "max_parallel",
+        HoldReason::RunGroup | HoldReason::JobGroup => "concurrency",
     }
 }
 

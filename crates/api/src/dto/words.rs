@@ -65,15 +65,15 @@ impl QueueView {
 }
 
 impl ExplanationView {
-    pub const ABOUT_DUE: &str =
+    pub const DUE_TIME_NOTE: &str =
         "Due is not a start time: from then on, new jobs of its share rank behind this one.";
 
-    pub fn share_in_words(&self) -> String {
+    pub fn describe_share(&self) -> String {
         let ScopeView { title, weight, active, .. } = &self.share;
         format!("{title}, weight {}, {} on nodes", weight.unwrap_or(1), count(*active as usize, "job"))
     }
 
-    pub fn due_in_words(&self, now: u64) -> String {
+    pub fn describe_due_time(&self, now: u64) -> String {
         // `relative` rounds to hours, which would contradict the bound beside it.
         let when = match self.due_at.saturating_sub(now) {
             0..1000 => relative(self.due_at, now),

@@ -14,7 +14,7 @@ mod work_checks;
 
 pub use metrics::describe as describe_metrics;
 pub use monitor::Monitor;
-pub use monitor::{Condition, Examined, Report};
+pub use monitor::{Condition, LocalNode, Report};
 pub use verdict::Severity;
 use verdict::{Facts, Finding};
 

@@ -28,16 +28,16 @@ const HANDOVER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The parts of this node that a checkup looks at.
 #[derive(Clone)]
-pub struct Examined {
+pub struct LocalNode {
     pub node: NodeId,
     pub store: Store,
     pub fitness: Fitness,
-    pub actors: actors::health::Board,
+    pub actors: actors::health::StatusBoard,
     pub identity: transport::Identity,
     pub https: Option<transport::HttpsCertificate>,
 }
 
-impl Examined {
+impl LocalNode {
     pub fn checkup(&self) -> Checkup {
         let expiry = self.identity.expiry();
         let is_silent =
@@ -45,11 +45,11 @@ impl Examined {
         Checkup {
             obstacles: self.fitness.obstacles(),
             quarantine: self.store.quarantine(),
-            actors: self.actors.trouble().map(|trouble| trouble.to_string()),
+            actors: self.actors.worst_problem().map(|trouble| trouble.to_string()),
             certificate_expires: timestamp(expiry.own),
             ca_expires: timestamp(expiry.ca),
             https_expires: self.https.as_ref().map(|https| timestamp(https.expires())),
-            leads: self.store.leads(),
+            leads: self.store.is_leader(),
             hashes: self.store.view().hashes(),
             silent: self
                 .store
@@ -106,7 +106,7 @@ pub struct Condition {
 /// Judges the cluster's health. Clones share the last verdict.
 #[derive(Clone)]
 pub struct Monitor {
-    own: Examined,
+    own: LocalNode,
     gateway: Gateway,
     storage: ClusterStorage,
     /// Locked during a round, so that requests share one.
@@ -117,7 +117,7 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub fn new(own: Examined, gateway: Gateway, storage: ClusterStorage) -> Self {
+    pub fn new(own: LocalNode, gateway: Gateway, storage: ClusterStorage) -> Self {
         let (last, leader_seen_at) = (watch::Sender::new(None), watch::Sender::new(Instant::now()));
         Self { own, gateway, storage, history: Arc::default(), last, leader_seen_at }
     }
@@ -196,7 +196,7 @@ impl Monitor {
             let lacks_key =
                 self.obstacles().iter().any(|obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
             if lacks_key
-                && self.own.store.leads()
+                && self.own.store.is_leader()
                 && handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL)
             {
                 handed_over = Some(Instant::now());
@@ -222,7 +222,7 @@ impl Monitor {
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let leader = members.iter().find(|member| leader.as_ref().is_some_and(|(id, _)| member.id.0 == *id));
         let is_powerless = leader.and_then(|leader| leader.checkup.as_ref()).is_some_and(|it| !it.leads);
-        self.own.store.set_powerless_term(is_powerless.then_some(term));
+        self.own.store.set_quorumless_term(is_powerless.then_some(term));
         let checkups = members.iter().filter_map(|member| member.checkup.as_ref());
         let silent: BTreeSet<_> = checkups.flat_map(|checkup| checkup.silent.clone()).collect();
         members.iter_mut().for_each(|member| member.answers &= !silent.contains(&member.id));
@@ -242,7 +242,7 @@ impl Monitor {
     }
 
     async fn ask(&self, Member { id, name, role, .. }: Member) -> MemberFacts {
-        let release = self.own.store.state().nodes.get(&id).map(|node| Release::of(&node.version));
+        let release = self.own.store.state().nodes.get(&id).map(|node| Release::from_version(&node.version));
         let is_older = id != self.own.node && release < Some(Release::THIRD);
         let request = if is_older { Request::Ping } else { Request::Checkup };
         let (answers, checkup) = match timeout(CHECKUP_TIMEOUT, self.gateway.call(id, request)).await {

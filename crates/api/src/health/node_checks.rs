@@ -216,7 +216,11 @@ pub(super) fn state(facts: &Facts) -> Vec<Finding> {
 
 pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
     let is_older = |member: &MemberFacts| {
-        facts.state.nodes.get(&member.id).is_some_and(|node| Release::of(&node.version) < Release::THIRD)
+        facts
+            .state
+            .nodes
+            .get(&member.id)
+            .is_some_and(|node| Release::from_version(&node.version) < Release::THIRD)
     };
     let older = finding_for(&names(facts, is_older), |nodes| {
         let problem = format!(

@@ -29,7 +29,7 @@ pub fn watch(
     let guard = async move {
         let Some(executor) = executor else { return };
         loop {
-            match executor.guard().await {
+            match executor.ensure_firewall().await {
                 Ok(()) => drop(sender.send_replace(None)),
                 Err(containers::Error::Machine { why, .. }) => {
                     drop(sender.send_replace(Some(Obstacle::Firewall(why))));

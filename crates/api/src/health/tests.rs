@@ -7,7 +7,7 @@ use actors::fitness::Obstacle;
 use actors::keys::{may_seal, missing_key};
 use domain::{
     BootId, Capacity, ClusterId, ClusterState, Command, DeliveryId, Entry, Event, EventKind, KeyId, Labels,
-    NodeFacts, NodeId, Reply, RepoId, ReportStatus, Resources, Sealed, Timestamp,
+    NodeId, NodeRegistration, Reply, RepoId, ReportStatus, Resources, Sealed, Timestamp,
 };
 
 use super::verdict::{Facts, MemberFacts, Verdict};
@@ -33,7 +33,7 @@ fn well(voters: u64) -> Facts {
         let capacity = Capacity { resources: Resources { cpu_millis: 1, memory_mib: 1 }, slots: 1 };
         let (cluster_addr, http_addr, labels) = (String::new(), String::new(), Labels::default());
         let (boot, version) = (BootId(1), "0.3.0".to_owned());
-        let node = NodeFacts {
+        let node = NodeRegistration {
             node: id,
             name: name.parse().unwrap(),
             boot,
@@ -92,7 +92,7 @@ fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
     let mut facts = with_keys(&[&[RIGHT]], &[RIGHT; 2]);
     Arc::make_mut(&mut facts.state).release = domain::Release::THIRD;
     Arc::make_mut(&mut facts.state).repos.update(&RepoId(2), |repo| {
-        repo.access.clone = domain::CloneAs::Token(repo.webhook_secret.clone());
+        repo.access.clone = domain::CloneCredential::Token(repo.webhook_secret.clone());
         (repo.shares_actions, repo.trust) = (true.into(), Default::default());
     });
     let notices = Vec::from_iter(found(&facts).into_iter().filter(|line| line.starts_with("notice trust: ")));
@@ -182,7 +182,7 @@ fn delivery_is_stuck_after_five_minutes() {
     let mut facts = with_keys(&[&[RIGHT]], &[RIGHT]);
     let delivery = domain::Delivery {
         repo: RepoId(1),
-        event: Arc::new(Event::of(EventKind::Push)),
+        event: Arc::new(Event::new(EventKind::Push)),
         only_path: "".into(),
         accepted_at: facts.now,
         tries: 1,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::text::{count, relative};
-use domain::{CloneAs, DeliveryState, Release, Repo, RepoId, Timestamp};
+use domain::{CloneCredential, DeliveryState, Release, Repo, RepoId, Timestamp};
 
 use super::verdict::Severity::{Critical, Notice, Warning};
 use super::verdict::{Facts, Finding, listed};
@@ -97,7 +97,7 @@ pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
     };
     let notices = [
         notice(
-            |repo| repo.trust.submodules.is_none() && repo.access.clone != CloneAs::Nobody,
+            |repo| repo.trust.submodules.is_none() && repo.access.clone != CloneCredential::Nobody,
             "submodules of {} can fetch every repository that the stored credentials can read",
             "`--submodule PATH` or `--no-submodule`",
         ),

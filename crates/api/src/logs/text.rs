@@ -13,11 +13,11 @@ pub fn timestamp(at: u64) -> String {
 
 /// Puts the time before each line.
 #[derive(Debug, Default)]
-pub struct Stamps {
+pub struct LineTimestamper {
     within_line: bool,
 }
 
-impl Stamps {
+impl LineTimestamper {
     /// Appends output that was written at one time.
     pub fn push(&mut self, at: u64, output: &[u8], out: &mut Vec<u8>) {
         let stamp = timestamp(at) + " ";
@@ -45,13 +45,13 @@ pub(crate) struct Text {
     next_offset: u64,
     /// Bytes left until the limit.
     remaining_bytes: u64,
-    stamps: Option<Stamps>,
+    stamps: Option<LineTimestamper>,
     has_sent_notice: bool,
 }
 
 impl Text {
     pub(crate) fn new(from: u64, limit: Option<u64>, timestamps: bool) -> Self {
-        let stamps = timestamps.then(Stamps::default);
+        let stamps = timestamps.then(LineTimestamper::default);
         Self { next_offset: from, remaining_bytes: limit.unwrap_or(u64::MAX), stamps, has_sent_notice: false }
     }
 

@@ -9,7 +9,7 @@ use domain::AttemptId;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use storage::artifacts::Reader;
-use storage::artifacts::catalog::Listed;
+use storage::artifacts::catalog::ListedArtifact;
 use storage::blobs::ByteStream;
 use tokio::time::{Instant, timeout_at};
 use warp::http::{StatusCode, header};
@@ -106,7 +106,7 @@ pub(super) async fn first_files(call: &Context<'_>, attempt: AttemptId) -> (Vec<
 /// listed gives one error.
 fn list_files<'a>(
     call: &'a Context<'_>,
-    all: Vec<Listed>,
+    all: Vec<ListedArtifact>,
     from: &'a str,
     deadline: Option<Instant>,
 ) -> BoxStream<'a, io::Result<ArtifactView>> {
@@ -124,7 +124,7 @@ fn list_files<'a>(
     each.buffered(MAX_CONCURRENT_READS).map_ok(|files| stream::iter(files).map(Ok)).try_flatten().boxed()
 }
 
-async fn open(call: &Context<'_>, artifact: &Listed) -> io::Result<Reader> {
+async fn open(call: &Context<'_>, artifact: &ListedArtifact) -> io::Result<Reader> {
     let opened = Reader::open(Arc::new(call.api.storage.clone()), artifact.contents.clone()).await;
     opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", artifact.name)))
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use domain::RecordBackup;
 use expansion::clock::now;
 use futures::StreamExt;
-use raft_store::backup::Taken;
+use raft_store::backup::CapturedState;
 use replication::ClusterStorage;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -47,7 +47,7 @@ operation! {
 async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
     call.api.store.linearizable().await?;
-    let snapshot = Taken::of(&call.api.store, now());
+    let snapshot = CapturedState::from_store(&call.api.store, now());
     let storage = blobs.then(|| call.api.storage.clone());
     let (sender, chunks) = mpsc::channel(MAX_PENDING_CHUNKS);
     let writer = ChunkWriter { to: sender.clone(), stop: call.api.shutdown.clone() };
@@ -74,7 +74,7 @@ async fn record_backup(api: &Api) {
     }
 }
 
-fn write(snapshot: &Taken, storage: Option<&ClusterStorage>, to: ChunkWriter) -> io::Result<()> {
+fn write(snapshot: &CapturedState, storage: Option<&ClusterStorage>, to: ChunkWriter) -> io::Result<()> {
     let mut writer = snapshot.write(BufWriter::with_capacity(CHUNK_BYTES, to))?;
     if let Some(storage) = storage {
         archive::pack(snapshot.state(), storage, &mut writer)?;

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::declaration::operation;
 use crate::declaration::parameters::IDEMPOTENCY_KEY;
 use crate::dto;
-use crate::dto::{Accepted, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent};
+use crate::dto::{DeliveryReceipt, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent};
 use crate::problem::Problem;
 
 operation! {
@@ -21,12 +21,12 @@ operation! {
     tag: "repositories",
     headers: [IDEMPOTENCY_KEY],
     body: dto::Dispatch,
-    answer: Accepted { 202 => "The delivery was committed by a quorum. `getDelivery` shows its progress." },
+    answer: DeliveryReceipt { 202 => "The delivery was committed by a quorum. `getDelivery` shows its progress." },
     errors: [NotFound, Conflict, QueueFull],
     handler: dispatch,
 }
 
-async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<Accepted, Problem> {
+async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<DeliveryReceipt, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
     let body = call.unparsed_body().await?;
     let input = body.parse()?;
@@ -61,7 +61,7 @@ async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<Accepted, Problem> {
         git_ref,
         sender: call.caller.sender(),
         payload: payload.to_string(),
-        ..Event::of(EventKind::WorkflowDispatch)
+        ..Event::new(EventKind::WorkflowDispatch)
     };
     let identity =
         RequestIdentity { key: call.request.idempotency_key(call.caller.token)?, body: &body.bytes };
@@ -78,12 +78,12 @@ operation! {
     tag: "repositories",
     headers: [IDEMPOTENCY_KEY],
     body: RepositoryEvent,
-    answer: Accepted { 202 => "The delivery was committed by a quorum. `getDelivery` shows its progress." },
+    answer: DeliveryReceipt { 202 => "The delivery was committed by a quorum. `getDelivery` shows its progress." },
     errors: [NotFound, Conflict, QueueFull],
     handler: tell_repository,
 }
 
-async fn tell_repository(call: &mut Call<'_, TellRepository>) -> Result<Accepted, Problem> {
+async fn tell_repository(call: &mut Call<'_, TellRepository>) -> Result<DeliveryReceipt, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
     let body = call.unparsed_body().await?;
     let input = body.parse()?;
@@ -97,7 +97,7 @@ async fn tell_repository(call: &mut Call<'_, TellRepository>) -> Result<Accepted
         sender: call.caller.sender(),
         title: kind.clone(),
         payload: payload.to_string(),
-        ..Event::of(EventKind::RepositoryDispatch)
+        ..Event::new(EventKind::RepositoryDispatch)
     };
     let identity =
         RequestIdentity { key: call.request.idempotency_key(call.caller.token)?, body: &body.bytes };
@@ -118,7 +118,7 @@ async fn accept(
     event: Event,
     only_path: String,
     field: &str,
-) -> Result<Accepted, Problem> {
+) -> Result<DeliveryReceipt, Problem> {
     let max_bytes = limits::MAX_PAYLOAD_BYTES;
     if event.payload.len() > max_bytes {
         let why = format!("the whole event takes {} bytes, the limit is {max_bytes}", event.payload.len());
@@ -136,7 +136,7 @@ async fn accept(
     match call.propose(command).await? {
         Reply::Delivery { id, duplicate } => {
             let delivery = Some(id.to_string());
-            Ok(Accepted { delivery, duplicate, reason: None, more: Vec::new() })
+            Ok(DeliveryReceipt { delivery, duplicate, reason: None, more: Vec::new() })
         }
         other => Err(Problem::unexpected_reply(other)),
     }

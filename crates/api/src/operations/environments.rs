@@ -5,7 +5,7 @@ use domain::Command;
 use crate::call::Call;
 use crate::declaration::operation;
 use crate::dto;
-use crate::dto::{EnvironmentPut, EnvironmentRemoved, EnvironmentView};
+use crate::dto::{EnvironmentRemoved, EnvironmentView, PutEnvironmentReply};
 use crate::page::Page;
 use crate::problem::Problem;
 
@@ -32,7 +32,7 @@ operation! {
     access: Admin,
     tag: "repositories",
     body: dto::PutEnvironment,
-    answer: EnvironmentPut {
+    answer: PutEnvironmentReply {
         201 => "The environment was registered.",
         200 if |put| put.existed => "The environment existed and was changed.",
     },
@@ -40,7 +40,7 @@ operation! {
     handler: put_environment,
 }
 
-async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<EnvironmentPut, Problem> {
+async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvironmentReply, Problem> {
     let repo = call.path_repo()?;
     let name: String = call.request.path_param("environment")?;
     let dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds } = call.body().await?;
@@ -59,7 +59,7 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<Environm
         wait_seconds: wait_seconds.into(),
     });
     call.commit(command).await?;
-    Ok(EnvironmentPut { name, existed })
+    Ok(PutEnvironmentReply { name, existed })
 }
 
 operation! {

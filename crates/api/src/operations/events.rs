@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use domain::{ChangeId, Changed, NodeId, RepoId, RunId, TokenId};
+use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunId, TokenId};
 use expansion::clock::now;
 use futures::{Stream, StreamExt};
 use raft_store::{Changes, Store};
@@ -176,11 +176,13 @@ impl EventFilter {
         })
     }
 
-    fn passes(&self, queries: &Queries, subject: Changed) -> bool {
+    fn passes(&self, queries: &Queries, subject: ChangeSubject) -> bool {
         let (run, repo, node) = match subject {
-            Changed::Run { run, repo, .. } => (Some(run), repo, None),
-            Changed::Job { job, attempt, node, .. } => (Some(job.run), None, (attempt > 0).then_some(node)),
-            Changed::Node { node, .. } => (None, None, Some(node)),
+            ChangeSubject::Run { run, repo, .. } => (Some(run), repo, None),
+            ChangeSubject::Job { job, attempt, node, .. } => {
+                (Some(job.run), None, (attempt > 0).then_some(node))
+            }
+            ChangeSubject::Node { node, .. } => (None, None, Some(node)),
         };
         self.types.as_ref().is_none_or(|types| types.contains(&EventView::type_parts(subject)))
             && (self.run.is_none() || self.run == run)
@@ -215,7 +217,7 @@ mod tests {
     #[test]
     fn gap_comes_first_and_passes_every_filter() {
         let id = |index| ChangeId { index, ordinal: 0 };
-        let subject = Changed::Node { node: NodeId(1), drains: false, how: NodeChange::Lost };
+        let subject = ChangeSubject::Node { node: NodeId(1), drains: false, how: NodeChange::Lost };
         let changes = Changes {
             gap: Some(id(7)),
             items: vec![Change { id: id(8), at: Timestamp(1), subject }],

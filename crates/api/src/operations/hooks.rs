@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use domain::{Command, DeliveryId, EventKind, Reply, RepoId, RepoName, Timestamp};
 use expansion::clock::now;
-use forge::{Deliveries, Delivery, Received, Rejected};
+use forge::{Deliveries, Delivery, Webhook, WebhookError};
 use secrets::Purpose;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
@@ -12,7 +12,7 @@ use warp::http::HeaderMap;
 
 use crate::declaration::parameters::{Parameter, text};
 use crate::declaration::{Media, Raw, any_object, operation};
-use crate::dto::Accepted;
+use crate::dto::DeliveryReceipt;
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
 use crate::request::Request;
@@ -33,7 +33,7 @@ const MAX_BODY_MEMORY: usize = 256 << 20;
 
 /// Limits the memory used by webhook bodies being read.
 #[must_use]
-pub fn hook_room() -> Arc<Semaphore> {
+pub fn hook_memory_budget() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(MAX_BODY_MEMORY))
 }
 
@@ -94,7 +94,7 @@ operation! {
         ),
     ],
     body: Raw as [Media::Json(any_object), Media::Form],
-    answer: Accepted {
+    answer: DeliveryReceipt {
         202 => "The delivery was committed by a quorum. `getDelivery` shows its progress.",
         200 if |webhook| webhook.delivery.is_none() => "No run follows; `reason` says why.",
     },
@@ -102,11 +102,11 @@ operation! {
     handler: receive_webhook,
 }
 
-async fn receive_webhook(api: &Api, request: &mut Request) -> Result<Accepted, Problem> {
+async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryReceipt, Problem> {
     let name: RepoName = request.path_param("repo")?;
     let (limit, timeout) = (api.http.max_hook_bytes, api.http.body_timeout());
     let (body, _permit) =
-        request.bytes_within(limit, timeout, &api.hook_room).await.inspect_err(|refused| {
+        request.bytes_within(limit, timeout, &api.hook_memory).await.inspect_err(|refused| {
             if refused.code == Code::Unavailable {
                 count_webhook("unknown", "no_room");
             }
@@ -139,7 +139,7 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<Accepted, P
     let (deliveries, reason) = relevant_deliveries(api, repo, reported).await?;
     if deliveries.is_empty() {
         count_webhook(forge, "no_run");
-        let answer = Accepted { delivery: None, duplicate: false, reason, more: Vec::new() };
+        let answer = DeliveryReceipt { delivery: None, duplicate: false, reason, more: Vec::new() };
         return Ok(answer);
     }
     // Accept the deliveries one after the other, so that they are built in the order of the push. If one
@@ -155,7 +155,7 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<Accepted, P
         duplicate &= known;
     }
     let first = (!ids.is_empty()).then(|| ids.remove(0));
-    Ok(Accepted { delivery: first, duplicate, reason, more: ids })
+    Ok(DeliveryReceipt { delivery: first, duplicate, reason, more: ids })
 }
 
 /// Checks and parses a webhook on a blocking thread, because bodies of many MiB take a while.
@@ -165,7 +165,7 @@ async fn read(
     body: Vec<u8>,
     secret: String,
     seconds: u64,
-) -> Result<Result<(Received, Deliveries), Rejected>, Problem> {
+) -> Result<Result<(Webhook, Deliveries), WebhookError>, Problem> {
     let reader = Arc::clone(&api.hook_readers).acquire_owned().await;
     let read = tokio::task::spawn_blocking(move || {
         // The thread holds the permit, because it keeps running after the client disconnects.
@@ -215,7 +215,7 @@ fn ignore_reason(queries: &Queries, repo: RepoId, delivery: &Delivery) -> Option
     if queries.release() < kind.since() {
         return Some(format!("{name} starts runs once all nodes have release {}", kind.since()));
     }
-    let lacks_listener = kind.is_of_default_branch() && queries.listens(repo, kind, action) == Some(false);
+    let lacks_listener = kind.builds_default_branch() && queries.listens(repo, kind, action) == Some(false);
     lacks_listener.then(|| format!("no workflow of the default branch runs for {name}"))
 }
 
@@ -271,12 +271,12 @@ fn bad_signature() -> Problem {
     Problem::new(Code::Unauthorized, detail)
 }
 
-fn rejected(why: Rejected) -> Problem {
+fn rejected(why: WebhookError) -> Problem {
     let detail = why.to_string();
     match why {
-        Rejected::UnknownForge => Problem::invalid("headers", detail),
-        Rejected::Unauthorized { .. } => bad_signature(),
-        Rejected::Malformed { .. } => Problem::invalid("body", detail),
+        WebhookError::UnknownForge => Problem::invalid("headers", detail),
+        WebhookError::Unauthorized { .. } => bad_signature(),
+        WebhookError::Malformed { .. } => Problem::invalid("body", detail),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::declaration::operation;
 use crate::declaration::parameters::{JOB_CURSOR, LIMIT, one_of};
 use crate::dto::names::JOB_STATES;
-use crate::dto::{AttemptView, JobView, Reviewed};
+use crate::dto::{AttemptView, JobView, ReviewReply};
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
 
@@ -97,12 +97,12 @@ operation! {
     ApproveJob: POST "/v1/jobs/{job}/approve" { job: String },
     access: Submit,
     tag: "jobs",
-    answer: Reviewed { 202 => "The approval was committed by a quorum." },
+    answer: ReviewReply { 202 => "The approval was committed by a quorum." },
     errors: [NotFound, Conflict],
     handler: approve_job,
 }
 
-async fn approve_job(call: &Call<'_, ApproveJob>) -> Result<Reviewed, Problem> {
+async fn approve_job(call: &Call<'_, ApproveJob>) -> Result<ReviewReply, Problem> {
     review(call, true).await
 }
 
@@ -111,17 +111,17 @@ operation! {
     RejectJob: POST "/v1/jobs/{job}/reject" { job: String },
     access: Submit,
     tag: "jobs",
-    answer: Reviewed { 202 => "The rejection was committed by a quorum." },
+    answer: ReviewReply { 202 => "The rejection was committed by a quorum." },
     errors: [NotFound, Conflict],
     handler: reject_job,
 }
 
-async fn reject_job(call: &Call<'_, RejectJob>) -> Result<Reviewed, Problem> {
+async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> {
     review(call, false).await
 }
 
-async fn review(call: &Context<'_>, approve: bool) -> Result<Reviewed, Problem> {
+async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Problem> {
     let job = call.path_job()?;
     call.commit(Command::from(domain::ReviewJob { job, approve, sender: call.caller.sender() })).await?;
-    Ok(Reviewed { job: job.to_string(), approved: approve })
+    Ok(ReviewReply { job: job.to_string(), approved: approve })
 }

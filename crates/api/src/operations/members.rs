@@ -8,7 +8,7 @@ use crate::call::Call;
 use crate::context::Context;
 use crate::declaration::operation;
 use crate::dto;
-use crate::dto::{Leads, MemberRemoved, MemberView};
+use crate::dto::{MemberRemoved, MemberView, NewLeader};
 use crate::page::Page;
 use crate::problem::Problem;
 
@@ -59,12 +59,12 @@ operation! {
     access: Admin,
     tag: "cluster",
     body: dto::TransferLeader,
-    answer: Leads { 200 => "The member that leads now." },
+    answer: NewLeader { 200 => "The member that leads now." },
     errors: [NotFound, Conflict],
     handler: transfer_leader,
 }
 
-async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<Leads, Problem> {
+async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeader, Problem> {
     let dto::TransferLeader { to } = call.body().await?;
     let to = match to {
         Some(name) => Some(find(call, &name).await?.id),
@@ -73,7 +73,7 @@ async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<Leads, P
     let leader = call.api.store.on_behalf_of(&call.caller.bearer).transfer_leader(to).await?;
     let members = call.api.store.members().await;
     let name = members.into_iter().find(|member| member.id == leader).map(|member| member.name);
-    Ok(Leads { leader: leader.to_string(), name: name.unwrap_or_default() })
+    Ok(NewLeader { leader: leader.to_string(), name: name.unwrap_or_default() })
 }
 
 async fn find(call: &Context<'_>, text: &str) -> Result<Member, Problem> {

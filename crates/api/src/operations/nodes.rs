@@ -80,7 +80,7 @@ async fn drain_node(call: &mut Call<'_, DrainNode>) -> Result<Drain, Problem> {
         Some(seconds) => Some(now().plus_millis(u64::from(seconds) * 1000)),
         None => None,
     };
-    call.commit(Command::from(domain::SetDrain { node, drain: setting.drain, until, life: None })).await?;
+    call.commit(Command::from(domain::SetDrain { node, drain: setting.drain, until, boot: None })).await?;
     Ok(setting)
 }
 

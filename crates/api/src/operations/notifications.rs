@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use domain::{RemoveRule, Rule, Target};
-use secrets::{Purpose, RULES};
+use domain::{NotificationRule, NotificationTarget, RemoveRule};
+use secrets::{NOTIFICATION_RULES_SCOPE, Purpose};
 
 use crate::call::Call;
 use crate::context::Context;
 use crate::declaration::operation;
-use crate::dto::{NotifyOn, PutRule, RulePut, RuleRemoved, RuleTested, RuleView};
+use crate::dto::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
 use crate::page::Page;
 use crate::problem::Problem;
 
@@ -26,7 +26,7 @@ async fn list_notification_rules(call: &Call<'_, ListNotificationRules>) -> Resu
 }
 
 /// The name in the path, and the target of the rule if it exists, even if another node has just stored it.
-async fn find(call: &Context<'_>) -> Result<(Arc<str>, Option<Target>), Problem> {
+async fn find(call: &Context<'_>) -> Result<(Arc<str>, Option<NotificationTarget>), Problem> {
     let name: Arc<str> = call.request.path_values.get("name").into();
     call.api.store.linearizable().await?;
     let target = call.queries().rule(&name).map(|rule| rule.target.clone());
@@ -39,7 +39,7 @@ operation! {
     access: Admin,
     tag: "events",
     body: PutRule,
-    answer: RulePut {
+    answer: PutRuleReply {
         201 => "The rule was added.",
         200 if |put| put.existed => "The rule was replaced. Its pending messages go to the new receiver.",
     },
@@ -47,7 +47,7 @@ operation! {
     handler: put_notification_rule,
 }
 
-async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Result<RulePut, Problem> {
+async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Result<PutRuleReply, Problem> {
     let input = call.body().await?;
     let (name, before) = find(call).await?;
     let existed = before.is_some();
@@ -57,7 +57,7 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
     let (target, secret) = target(&call.api.notify, &name, &input, before)?;
     let repos = input.repos.iter().map(|name| name.parse().map_err(|error| Problem::invalid("repos", error)));
     let is_on = |when| input.on.as_ref().is_none_or(|on| on.contains(&when));
-    let rule = Rule {
+    let rule = NotificationRule {
         repos: repos.collect::<Result<_, _>>()?,
         branches: input.branches,
         pull_requests: input.pull_requests,
@@ -66,7 +66,7 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
         target,
     };
     call.commit(domain::PutRule { name: Arc::clone(&name), rule }.into()).await?;
-    Ok(RulePut { name: name.to_string(), existed, secret })
+    Ok(PutRuleReply { name: name.to_string(), existed, secret })
 }
 
 /// Where the messages go, and the secret if it was created here.
@@ -74,8 +74,8 @@ fn target(
     settings: &notify::Settings,
     name: &str,
     input: &PutRule,
-    before: Option<Target>,
-) -> Result<(Target, Option<String>), Problem> {
+    before: Option<NotificationTarget>,
+) -> Result<(NotificationTarget, Option<String>), Problem> {
     match (&input.url, &input.secret, &input.mail[..]) {
         (None, _, []) => Err(Problem::invalid("url", "give a URL for webhooks, or addresses in `mail`")),
         (Some(_), _, [_, ..]) => {
@@ -91,11 +91,16 @@ fn target(
             Ok(match (settings.webhook_target(name, url, &created)?, before) {
                 // With a new secret, the receiver would refuse all messages after a mere change of branches.
                 // Only a secret whose key is lost is replaced.
-                (Target::Webhook { server, url, .. }, Some(Target::Webhook { server: old, secret, .. }))
-                    if server == old
-                        && settings.vault.open(RULES, Purpose::RuleSecret(name), &secret.0).is_ok() =>
+                (
+                    NotificationTarget::Webhook { server, url, .. },
+                    Some(NotificationTarget::Webhook { server: old, secret, .. }),
+                ) if server == old
+                    && settings
+                        .vault
+                        .open(NOTIFICATION_RULES_SCOPE, Purpose::RuleSecret(name), &secret.0)
+                        .is_ok() =>
                 {
-                    (Target::Webhook { server, url, secret }, None)
+                    (NotificationTarget::Webhook { server, url, secret }, None)
                 }
                 (target, _) => (target, Some(created)),
             })
@@ -126,15 +131,15 @@ operation! {
     TestNotificationRule: POST "/v1/notifications/{name}/test" { name: String },
     access: Admin,
     tag: "events",
-    answer: RuleTested { 200 => "The result, also if the receiver did not accept the message." },
+    answer: RuleTestResult { 200 => "The result, also if the receiver did not accept the message." },
     errors: [NotFound],
     handler: test_notification_rule,
 }
 
-async fn test_notification_rule(call: &Call<'_, TestNotificationRule>) -> Result<RuleTested, Problem> {
+async fn test_notification_rule(call: &Call<'_, TestNotificationRule>) -> Result<RuleTestResult, Problem> {
     let (name, target) = find(call).await?;
     let target = target.ok_or_else(|| Problem::not_found("notification rule", &name))?;
     let notify = call.queries().notify_settings(&call.api.notify);
     let error = notify.send_test(&name, &target).await.err().map(|failure| failure.to_string());
-    Ok(RuleTested { sent: error.is_none(), error })
+    Ok(RuleTestResult { sent: error.is_none(), error })
 }

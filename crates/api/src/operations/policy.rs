@@ -7,7 +7,7 @@ use domain::{Machine, Policy, PutPolicy};
 
 use crate::call::Call;
 use crate::declaration::operation;
-use crate::dto::{PolicyPut, QueuePolicy};
+use crate::dto::{PutPolicyReply, QueuePolicy};
 use crate::problem::Problem;
 use crate::query::Queries;
 
@@ -32,18 +32,18 @@ operation! {
     access: Admin,
     tag: "queue",
     body: QueuePolicy,
-    answer: PolicyPut { 200 => "The policy was committed by a quorum." },
+    answer: PutPolicyReply { 200 => "The policy was committed by a quorum." },
     handler: put_queue_policy,
 }
 
-async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PolicyPut, Problem> {
+async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPolicyReply, Problem> {
     let body = call.unparsed_body().await?;
     // serde would take `[]` for an empty policy, which removes all limits.
     if !body.bytes.trim_ascii_start().starts_with(b"{") {
         return Err(Problem::invalid("body", "expected a JSON object"));
     }
     let input = body.parse()?;
-    let policy = Arc::new(input.checked().map_err(|why| Problem::invalid("policy", why))?);
+    let policy = Arc::new(input.to_policy().map_err(|why| Problem::invalid("policy", why))?);
     let command = PutPolicy { policy: Arc::clone(&policy) };
     let warn = move |queries: &Queries| {
         [unmatched_names(queries, &policy), oversized_machines(queries, &policy), zero_limits(&policy)]
@@ -51,7 +51,7 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PolicyP
     };
     let warnings = call.queries().scan(warn).await?;
     call.commit(command.into()).await?;
-    Ok(PolicyPut { warnings })
+    Ok(PutPolicyReply { warnings })
 }
 
 /// Finds names that may be misspelled. They are allowed, because repositories and nodes may come later.

@@ -42,7 +42,7 @@ async fn ready(api: &Api, _: &mut Request) -> Result<dto::Ready, Problem> {
     if api.store.live_leader().is_none() || api.queries(None).cluster_id().is_none() {
         return Err(Problem::new(Code::Unavailable, "this node does not know a leader"));
     }
-    if let Some(trouble) = api.actors.trouble() {
+    if let Some(trouble) = api.actors.worst_problem() {
         return Err(Problem::new(Code::Unavailable, format!("an actor of this node is failing: {trouble}")));
     }
     if let Some(obstacle) = api.health.obstacles().first() {

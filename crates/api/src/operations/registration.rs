@@ -2,7 +2,8 @@
 //! one.
 
 use domain::{
-    Access, Checks, CloneAs, Release, Repo, RepoName, Sealed, StatusApi, TrustSettings, is_same_source,
+    CheckSettings, CloneCredential, ForgeAccess, Release, Repo, RepoName, Sealed, StatusApi, TrustSettings,
+    is_same_source,
 };
 use git::CloneUrl;
 use secrets::{NoKey, Purpose};
@@ -19,12 +20,12 @@ const MAX_KEY_BYTES: usize = 16 * 1024;
 pub(super) struct CheckedRegistration {
     pub(super) clone_url: String,
     pub(super) webhook_secret: Sealed,
-    pub(super) access: Access,
+    pub(super) access: ForgeAccess,
     pub(super) approve_forks: bool,
     pub(super) docker: bool,
     pub(super) shares_actions: bool,
     pub(super) public_badges: bool,
-    pub(super) checks: Checks,
+    pub(super) checks: CheckSettings,
     pub(super) trust: TrustSettings,
 }
 
@@ -69,9 +70,10 @@ pub(super) fn merge(
         input.shares_actions.or(names_users).or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
     let public_badges = input.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
     let is_third = api.queries(None).release() >= Release::THIRD;
-    let new = Checks { builds_merge: is_third, shares_status_names: is_third, has_job_statuses: false };
+    let new =
+        CheckSettings { builds_merge: is_third, shares_status_names: is_third, has_job_statuses: false };
     let known = before.map_or(new, |repo| *repo.checks);
-    let checks = Checks {
+    let checks = CheckSettings {
         builds_merge: input.builds_merge.unwrap_or(known.builds_merge),
         shares_status_names: input.shares_status_names.unwrap_or(known.shares_status_names),
         has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
@@ -85,7 +87,7 @@ pub(super) fn merge(
         trust: merge_trust(trust, &input, &url)?,
         clone_url: url.redacted(),
         webhook_secret,
-        access: Access { clone, status },
+        access: ForgeAccess { clone, status },
         approve_forks,
         docker,
         shares_actions,
@@ -106,7 +108,7 @@ fn strict_trust(is_third: bool) -> TrustSettings {
 fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
     // People copy what `.gitmodules` has.
     let submodule_path = |text: &String| match url.submodule(text) {
-        Some(other) if other.is_beside(url) => Ok(other.repository()),
+        Some(other) if other.has_same_origin(url) => Ok(other.repository()),
         Some(other) => {
             let why = format!("{} is on another server, which never gets the credentials", other.redacted());
             Err(Problem::invalid("submodules", why))
@@ -139,8 +141,8 @@ fn clone_credential(
     input: &PutRepo,
     before: Option<&Repo>,
     seal: Seal<'_>,
-) -> Result<CloneAs, Problem> {
-    let written = url.written_token();
+) -> Result<CloneCredential, Problem> {
+    let written = url.embedded_token();
     let token = match (&input.token, &written) {
         (Some(Some(_)), Some(_)) => {
             return Err(Problem::invalid(
@@ -161,14 +163,14 @@ fn clone_credential(
             url.clone()
                 .with_token(token)
                 .map_err(|error| Problem::invalid("token", format!("the clone URL: {error}")))?;
-            Ok(CloneAs::Token(seal(Purpose::Fetching, token)?))
+            Ok(CloneCredential::Token(seal(Purpose::Fetching, token)?))
         }
         (None, Some(key)) => {
             check_key(key)?;
             url.clone()
                 .with_key(key)
                 .map_err(|error| Problem::invalid("ssh_key", format!("the clone URL: {error}")))?;
-            Ok(CloneAs::Key(seal(Purpose::Fetching, key)?))
+            Ok(CloneCredential::Key(seal(Purpose::Fetching, key)?))
         }
         (None, None) => existing_credential(url, input, before),
     }
@@ -176,14 +178,18 @@ fn clone_credential(
 
 /// Keeps the existing credential, unless the request removes it. It must only be sent to the server that it
 /// was given for.
-fn existing_credential(url: &CloneUrl, input: &PutRepo, before: Option<&Repo>) -> Result<CloneAs, Problem> {
-    let Some(repo) = before else { return Ok(CloneAs::Nobody) };
+fn existing_credential(
+    url: &CloneUrl,
+    input: &PutRepo,
+    before: Option<&Repo>,
+) -> Result<CloneCredential, Problem> {
+    let Some(repo) = before else { return Ok(CloneCredential::Nobody) };
     let field = match &repo.access.clone {
-        CloneAs::Token(_) if input.token.is_none() => "token",
-        CloneAs::Key(_) if input.ssh_key.is_none() => "ssh_key",
-        _ => return Ok(CloneAs::Nobody),
+        CloneCredential::Token(_) if input.token.is_none() => "token",
+        CloneCredential::Key(_) if input.ssh_key.is_none() => "ssh_key",
+        _ => return Ok(CloneCredential::Nobody),
     };
-    let same = CloneUrl::parse(&repo.clone_url).is_ok_and(|old| old.is_beside(url));
+    let same = CloneUrl::parse(&repo.clone_url).is_ok_and(|old| old.has_same_origin(url));
     if !same {
         let why = "the new clone URL leads to another server: send this again, or null to remove it";
         return Err(Problem::invalid(field, why));

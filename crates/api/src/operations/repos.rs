@@ -12,7 +12,7 @@ use crate::declaration::operation;
 use crate::declaration::parameters::{LIMIT, REPO_CURSOR};
 use crate::dto;
 use crate::dto::names::check_labels;
-use crate::dto::{RepoPut, RepoRemoved, RepoView, WorkflowView};
+use crate::dto::{PutRepoReply, RepoRemoved, RepoView, WorkflowView};
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
 
@@ -82,7 +82,7 @@ operation! {
     access: Admin,
     tag: "repositories",
     body: dto::PutRepo,
-    answer: RepoPut {
+    answer: PutRepoReply {
         201 => "The repository was registered.",
         200 if |put| put.existed => "The repository existed and was changed.",
     },
@@ -90,7 +90,7 @@ operation! {
     handler: put_repo,
 }
 
-async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<RepoPut, Problem> {
+async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
     let input = call.body().await?;
     check_labels(input.labels.as_deref().unwrap_or_default())
@@ -124,7 +124,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<RepoPut, Problem> {
         checks: registration.checks.into(),
         trust: registration.trust.into(),
         renamed,
-        over: before.map(|repo| repo.version),
+        expected_version: before.map(|repo| repo.version),
         ..domain::PutRepo::new(
             RepoId::from_parts(now(), rand::random()),
             name.clone(),
@@ -138,7 +138,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<RepoPut, Problem> {
             let dropped_secrets =
                 old_secrets.into_iter().filter(|secret| !new_secrets.contains(secret)).collect();
             let replaced = old_id.is_some_and(|old| old != id);
-            Ok(RepoPut { name: name.to_string(), existed, dropped_secrets, replaced })
+            Ok(PutRepoReply { name: name.to_string(), existed, dropped_secrets, replaced })
         }
         other => Err(Problem::unexpected_reply(other)),
     }
@@ -149,7 +149,8 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<RepoPut, Problem> {
 async fn await_first_release(call: &Context<'_>) {
     let is_about_to_agree = || {
         let queries = call.queries();
-        let is_current = |node: &Node| !node.lost && Release::of(&node.version) == Release::present();
+        let is_current =
+            |node: &Node| !node.lost && Release::from_version(&node.version) == Release::current();
         queries.release() == Release::FIRST && queries.nodes().all(|(_, node)| is_current(node))
     };
     let mut applied = call.api.store.applied();

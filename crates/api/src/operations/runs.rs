@@ -18,8 +18,9 @@ use crate::declaration::parameters::{IDEMPOTENCY_KEY, JOB, flag, one_of, text};
 use crate::declaration::{Media, Raw, operation};
 use crate::dto::names::{JOB_ID, RERUN_JOBS, check_labels};
 use crate::dto::{
-    Approving, Cancelling, MAX_CPU_MILLIS, MAX_IMAGE_BYTES, MAX_MEMORY_MIB, MAX_NAME_BYTES, MAX_PRIORITY,
-    MAX_TIMEOUT_SECONDS, MIN_CPU_MILLIS, MIN_MEMORY_MIB, Pausing, Resuming, RunMade, RunView, Submit,
+    ApproveReply, CancelReply, CreatedRun, MAX_CPU_MILLIS, MAX_IMAGE_BYTES, MAX_MEMORY_MIB, MAX_NAME_BYTES,
+    MAX_PRIORITY, MAX_TIMEOUT_SECONDS, MIN_CPU_MILLIS, MIN_MEMORY_MIB, PauseReply, ResumeReply, RunView,
+    Submit,
 };
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
@@ -53,7 +54,7 @@ operation! {
     tag: "runs",
     headers: [IDEMPOTENCY_KEY],
     body: Submit,
-    answer: RunMade {
+    answer: CreatedRun {
         201 => "The run was committed by a quorum.",
         200 if |run| run.duplicate => "The key was used before; this is the run created then.",
     },
@@ -61,7 +62,7 @@ operation! {
     handler: submit_run,
 }
 
-async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<RunMade, Problem> {
+async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<CreatedRun, Problem> {
     let body = call.unparsed_body().await?;
     let key = call.request.idempotency_key(call.caller.token)?;
     let input = body.parse()?;
@@ -80,9 +81,9 @@ async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<RunMade, Problem> 
     created_run(call.propose(command).await?)
 }
 
-fn created_run(reply: Reply) -> Result<RunMade, Problem> {
+fn created_run(reply: Reply) -> Result<CreatedRun, Problem> {
     match reply {
-        Reply::Run { id, number, duplicate } => Ok(RunMade { id: id.to_string(), number, duplicate }),
+        Reply::Run { id, number, duplicate } => Ok(CreatedRun { id: id.to_string(), number, duplicate }),
         other => Err(Problem::unexpected_reply(other)),
     }
 }
@@ -182,16 +183,16 @@ operation! {
     access: Submit,
     tag: "runs",
     query: { force: bool = flag("True to end all jobs, including those with `if: always()`.") },
-    answer: Cancelling { 202 => "The request was committed by a quorum." },
+    answer: CancelReply { 202 => "The request was committed by a quorum." },
     errors: [NotFound, Conflict],
     handler: cancel_run,
 }
 
-async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<Cancelling, Problem> {
+async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<CancelReply, Problem> {
     let run = call.path_run().await?;
     let force = call.request.param("force")?.unwrap_or(false);
     call.commit(Command::from(domain::CancelRun { run, force })).await?;
-    Ok(Cancelling { cancelling: run.to_string() })
+    Ok(CancelReply { cancelling: run.to_string() })
 }
 
 operation! {
@@ -203,15 +204,15 @@ operation! {
     PauseRun: POST "/v1/runs/{run}/pause" { run: String },
     access: Submit,
     tag: "runs",
-    answer: Pausing { 202 => "The request was committed by a quorum." },
+    answer: PauseReply { 202 => "The request was committed by a quorum." },
     errors: [NotFound, Conflict],
     handler: pause_run,
 }
 
-async fn pause_run(call: &Call<'_, PauseRun>) -> Result<Pausing, Problem> {
+async fn pause_run(call: &Call<'_, PauseRun>) -> Result<PauseReply, Problem> {
     let run = call.path_run().await?;
     call.commit(Command::from(domain::PauseRun { run, sender: call.caller.sender() })).await?;
-    Ok(Pausing { pausing: run.to_string() })
+    Ok(PauseReply { pausing: run.to_string() })
 }
 
 operation! {
@@ -219,15 +220,15 @@ operation! {
     ResumeRun: POST "/v1/runs/{run}/resume" { run: String },
     access: Submit,
     tag: "runs",
-    answer: Resuming { 202 => "The request was committed by a quorum." },
+    answer: ResumeReply { 202 => "The request was committed by a quorum." },
     errors: [NotFound, Conflict],
     handler: resume_run,
 }
 
-async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<Resuming, Problem> {
+async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<ResumeReply, Problem> {
     let run = call.path_run().await?;
     call.commit(Command::from(domain::ResumeRun { run })).await?;
-    Ok(Resuming { resuming: run.to_string() })
+    Ok(ResumeReply { resuming: run.to_string() })
 }
 
 operation! {
@@ -238,15 +239,15 @@ operation! {
     ApproveRun: POST "/v1/runs/{run}/approve" { run: String },
     access: Submit,
     tag: "runs",
-    answer: Approving { 202 => "The approval was committed by a quorum." },
+    answer: ApproveReply { 202 => "The approval was committed by a quorum." },
     errors: [NotFound, Conflict],
     handler: approve_run,
 }
 
-async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<Approving, Problem> {
+async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Problem> {
     let run = call.path_run().await?;
     call.commit(Command::from(domain::ApproveRun { run, sender: call.caller.sender() })).await?;
-    Ok(Approving { approving: run.to_string() })
+    Ok(ApproveReply { approving: run.to_string() })
 }
 
 operation! {
@@ -262,7 +263,7 @@ operation! {
         job: String = text("ID of one job of the run to run again. Not with `jobs`.", JOB_ID, JOB),
     },
     headers: [IDEMPOTENCY_KEY],
-    answer: RunMade {
+    answer: CreatedRun {
         201 => "The new run was committed by a quorum.",
         200 if |run| run.duplicate => "The key was used before; this is the run created then.",
     },
@@ -270,7 +271,7 @@ operation! {
     handler: rerun_run,
 }
 
-async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<RunMade, Problem> {
+async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     let of = call.path_run().await?;
     let key = call.request.idempotency_key(call.caller.token)?;
     let (scope, sender) = (rerun_scope(call, of)?, call.caller.sender());

@@ -9,7 +9,7 @@ use crate::call::Call;
 use crate::declaration::operation;
 use crate::declaration::parameters::{Parameter, any_text};
 use crate::dto;
-use crate::dto::{MAX_SECRET_BYTES, SecretLimitsView, SecretNames, SecretPut, SecretRemoved};
+use crate::dto::{MAX_SECRET_BYTES, PutSecretReply, SecretLimitsView, SecretNames, SecretRemoved};
 use crate::problem::Problem;
 use crate::request::Request;
 
@@ -45,7 +45,7 @@ operation! {
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     body: dto::PutSecret,
-    answer: SecretPut {
+    answer: PutSecretReply {
         201 => "The secret was stored.",
         200 if |put| put.existed => "The secret existed and was replaced.",
     },
@@ -53,7 +53,7 @@ operation! {
     handler: put_secret,
 }
 
-async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<SecretPut, Problem> {
+async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Problem> {
     let repo: RepoName = call.request.path_param("repo")?;
     let (name, environment) =
         (setting_name(call.request, "secret")?, call.request.param::<String>("environment")?);
@@ -85,7 +85,7 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<SecretPut, Problem
         (None, None, _) => return Err(Problem::invalid("value", "required, unless the request has limits")),
     };
     call.commit(command).await?;
-    Ok(SecretPut { name, existed })
+    Ok(PutSecretReply { name, existed })
 }
 
 operation! {

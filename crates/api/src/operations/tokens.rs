@@ -2,13 +2,13 @@
 
 use domain::{Command, TokenId};
 use expansion::clock::now;
-use raft_store::{Role, Ticket};
+use raft_store::{JoinTicket, Role};
 
 use crate::auth;
 use crate::call::Call;
 use crate::context::Context;
 use crate::declaration::operation;
-use crate::dto::{NewToken, TokenMade, TokenRevoked, TokenView};
+use crate::dto::{CreatedToken, NewToken, TokenRevoked, TokenView};
 use crate::page::Page;
 use crate::problem::Problem;
 
@@ -37,11 +37,11 @@ operation! {
     access: Admin,
     tag: "tokens",
     body: NewToken,
-    answer: TokenMade { 201 => "The token was created. Its secret is shown only in this answer." },
+    answer: CreatedToken { 201 => "The token was created. Its secret is shown only in this answer." },
     handler: create_token,
 }
 
-async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<TokenMade, Problem> {
+async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, Problem> {
     let input = call.body().await?;
     if input.expires_in_seconds == Some(0) {
         return Err(Problem::invalid("expires_in_seconds", "expected at least 1"));
@@ -61,22 +61,22 @@ async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<TokenMade, Pro
         expires_at: input.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
     });
     call.commit(command).await?;
-    Ok(TokenMade { id: id.to_string(), token: secret })
+    Ok(CreatedToken { id: id.to_string(), token: secret })
 }
 
 /// Creates a token with which one node can join the cluster.
-async fn create_join(call: &Context<'_>, input: NewToken) -> Result<TokenMade, Problem> {
+async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken, Problem> {
     let seconds = input.expires_in_seconds.unwrap_or(JOIN_TOKEN_SECONDS);
     // A node that joins contacts one of these addresses. The leader comes first.
     let members = call.api.store.members().await;
     let addrs =
         members.into_iter().filter(|m| !m.leaving && m.role != Role::Admitted).map(|m| m.cluster_addr);
-    let ticket = Ticket::new(rand::random(), call.api.identity.ca_fingerprint(), addrs);
+    let ticket = JoinTicket::new(rand::random(), call.api.identity.ca_fingerprint(), addrs);
     let id = TokenId::from_parts(now(), rand::random());
     let expires_at = now().plus_millis(seconds.saturating_mul(1000));
     let (name, hash) = (input.name, ticket.hash());
     call.commit(Command::from(domain::CreateJoinToken { id, name, hash, expires_at })).await?;
-    Ok(TokenMade { id: id.to_string(), token: ticket.to_string() })
+    Ok(CreatedToken { id: id.to_string(), token: ticket.to_string() })
 }
 
 operation! {

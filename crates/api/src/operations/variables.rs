@@ -7,7 +7,7 @@ use crate::call::Call;
 use crate::declaration::operation;
 use crate::declaration::parameters::{Parameter, any_text};
 use crate::dto;
-use crate::dto::{VariablePut, VariableRemoved, VariableView};
+use crate::dto::{PutVariableReply, VariableRemoved, VariableView};
 use crate::page::Page;
 use crate::problem::Problem;
 
@@ -42,7 +42,7 @@ operation! {
     tag: "repositories",
     query: { environment: String = ENVIRONMENT },
     body: dto::PutVariable,
-    answer: VariablePut {
+    answer: PutVariableReply {
         201 => "The variable was stored.",
         200 if |put| put.existed => "The variable existed and was changed.",
     },
@@ -50,7 +50,7 @@ operation! {
     handler: put_variable,
 }
 
-async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<VariablePut, Problem> {
+async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableReply, Problem> {
     let repo = call.path_repo()?;
     let (name, environment) =
         (setting_name(call.request, "variable")?, call.request.param::<String>("environment")?);
@@ -62,7 +62,7 @@ async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<VariablePut, P
         Some(environment) => PutEnvironmentVariable { repo, environment, name: name.clone(), value }.into(),
     };
     call.commit(command).await?;
-    Ok(VariablePut { name, existed })
+    Ok(PutVariableReply { name, existed })
 }
 
 operation! {

@@ -3,11 +3,11 @@
 use std::ops::Bound;
 
 use domain::{
-    Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, EventKind, Hold,
-    Job, JobId, Node, NodeId, NodeName, NodeTraits, Release, Repo, RepoId, RepoName, RerunScope, Resources,
-    Rule, Run, RunId, RunKey, StepSpec, Timestamp, Token, TokenId, Triggers,
+    Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, EventKind,
+    HoldReason, Job, JobId, Node, NodeId, NodeName, NodeProperties, NotificationRule, Release, Repo, RepoId,
+    RepoName, RerunScope, Resources, Run, RunId, RunKey, StepSpec, Timestamp, Token, TokenId, Triggers,
 };
-use storage::artifacts::catalog::{self, Listed};
+use storage::artifacts::catalog::{self, ListedArtifact};
 
 use super::Queries;
 use crate::problem::{Code, Problem};
@@ -41,7 +41,7 @@ impl Queries {
         self.state.tokens.iter()
     }
 
-    pub(crate) fn rule(&self, name: &str) -> Option<&Rule> {
+    pub(crate) fn rule(&self, name: &str) -> Option<&NotificationRule> {
         Some(&self.state.rules.get(&name.into())?.rule)
     }
 }
@@ -79,8 +79,8 @@ impl Queries {
         self.state.member_name(id)
     }
 
-    pub fn node_traits(&self, id: NodeId) -> &NodeTraits {
-        self.state.traits_of(id)
+    pub fn node_traits(&self, id: NodeId) -> &NodeProperties {
+        self.state.node_properties(id)
     }
 
     /// The resources and slots that jobs have reserved.
@@ -117,7 +117,7 @@ impl Queries {
 
     /// Whether a workflow of the default branch runs for an event. None if that is not known.
     pub(crate) fn listens(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
-        self.state.listens(repo, kind, action)
+        self.state.has_listener(repo, kind, action)
     }
 
     pub fn environments(&self, repo: RepoId) -> impl Iterator<Item = &Environment> {
@@ -211,7 +211,7 @@ impl Queries {
 
     /// The jobs that may still run after the run is cancelled.
     pub fn jobs_after_cancel(&self, run: RunId) -> Vec<JobId> {
-        self.state.jobs_after_cancel(run)
+        self.state.jobs_surviving_cancel(run)
     }
 
     pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Problem> {
@@ -245,8 +245,8 @@ impl Queries {
         self.state.members(group.run, group.index)
     }
 
-    pub fn hold(&self, id: JobId) -> Option<Hold> {
-        self.state.hold(id)
+    pub fn hold(&self, id: JobId) -> Option<HoldReason> {
+        self.state.hold_reason(id)
     }
 
     pub(crate) fn is_queued(&self, id: JobId) -> bool {
@@ -286,7 +286,7 @@ impl Queries {
         self.state.logs.contains(&id)
     }
 
-    pub(crate) fn artifacts(&self, id: AttemptId) -> Vec<Listed> {
-        catalog::of_attempt(&self.state, id)
+    pub(crate) fn artifacts(&self, id: AttemptId) -> Vec<ListedArtifact> {
+        catalog::attempt_artifacts(&self.state, id)
     }
 }

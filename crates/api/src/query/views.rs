@@ -3,8 +3,8 @@
 use std::ops::Bound;
 
 use domain::{
-    Absences, Attempt, AttemptId, CacheEntry, Change, Delivery, DeliveryId, Job, JobId, NewJob, Node, NodeId,
-    RepoId, RepoName, Run, RunId, Timestamp, Waits,
+    Attempt, AttemptId, CacheEntry, Change, Delivery, DeliveryId, Job, JobId, NewJob, Node, NodeId, RepoId,
+    RepoName, Run, RunId, Timestamp, UnavailableNodes, WaitExplainer,
 };
 use raft_store::Status;
 use replication::{AtRisk, ClusterStorage, Health};
@@ -40,7 +40,7 @@ impl Queries {
 
     /// This node's settings, with the values that the cluster has agreed on.
     pub(crate) fn notify_settings(&self, own: &notify::Settings) -> notify::Settings {
-        own.in_force(&self.state)
+        own.with_cluster_settings(&self.state)
     }
 
     pub fn node_view(&self, id: NodeId, node: &Node, condition: Option<&Condition>) -> NodeView {
@@ -124,13 +124,13 @@ impl Queries {
         let unnamed = catalog::last_attempts(state, run)
             .flat_map(|attempt| self.artifacts(attempt))
             .filter(|artifact| artifact.name.is_empty());
-        let all = unnamed.chain(catalog::of_run(state, run, []).into_values());
+        let all = unnamed.chain(catalog::run_artifacts(state, run, []).into_values());
         all.map(|artifact| RunArtifactView::from_state(state, artifact)).collect()
     }
 
     /// Returns a function that builds views of jobs. They share the work of explaining why jobs wait.
     pub fn job_viewer(&self, now: Timestamp) -> impl Fn(JobId, &Job) -> JobView {
-        let waits = Waits::new(&self.state, now);
+        let waits = WaitExplainer::new(&self.state, now);
         move |id, job| JobView::from_state(&self.state, &waits, id, job)
     }
 
@@ -160,16 +160,16 @@ impl Queries {
         QueuePolicy::from_policy(self.state.policy())
     }
 
-    pub fn queue_view(&self, now: Timestamp, absences: Absences, limit: usize) -> QueueView {
+    pub fn queue_view(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> QueueView {
         QueueView::from_state(&self.state, now, absences, limit)
     }
 
-    pub fn next_turns(&self, now: Timestamp, absences: Absences, limit: usize) -> Vec<TurnView> {
+    pub fn next_turns(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> Vec<TurnView> {
         TurnView::first(&self.state, now, absences, limit)
     }
 
-    pub(crate) fn why_view(&self, id: JobId, now: Timestamp, absences: Absences) -> Option<WhyView> {
-        WhyView::from_state(&self.state, &Waits::with_absences(&self.state, now, absences), id)
+    pub(crate) fn why_view(&self, id: JobId, now: Timestamp, absences: UnavailableNodes) -> Option<WhyView> {
+        WhyView::from_state(&self.state, &WaitExplainer::with_absences(&self.state, now, absences), id)
     }
 
     pub(crate) fn plan_view(
@@ -177,10 +177,10 @@ impl Queries {
         repo: Option<RepoId>,
         job: &NewJob,
         now: Timestamp,
-        absences: Absences,
+        absences: UnavailableNodes,
         refusal: Option<String>,
     ) -> PlanView {
-        let explanation = Waits::with_absences(&self.state, now, absences).explain_new(repo, job);
+        let explanation = WaitExplainer::with_absences(&self.state, now, absences).explain_new(repo, job);
         PlanView::from_state(&self.state, explanation, job.priority, refusal)
     }
 }

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use domain::{Artifact, ArtifactEntry, AttemptId, Fence, Outcome, PutArtifact, Refusal};
 use expansion::traced::spawn_blocking;
 use replication::IndexError;
-use storage::artifacts::catalog::{self, Listed};
-use storage::artifacts::{Contents, Error, Layout, Selection, Shared, Watcher, remember};
+use storage::artifacts::catalog::{self, ListedArtifact};
+use storage::artifacts::{
+    Contents, Error, Layout, ProgressCallback, Selection, SharedDirectory, record_uploads,
+};
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
@@ -86,7 +88,7 @@ impl Upload {
                 return Ok((selection.warnings, None));
             }
             upload.check_name()?;
-            let contents = match upload.node.replica.state().keeps_copies() {
+            let contents = match upload.node.replica.state().replicates_blobs() {
                 true => Contents::Packed(selection.pack(&upload.node.blobs, upload.quota_watcher(cancel))?),
                 false => Contents::Loose(upload.write_loose_files(&selection)?),
             };
@@ -105,16 +107,19 @@ impl Upload {
 
     fn write_loose_files(&self, selection: &Selection) -> Result<Vec<Artifact>, Error> {
         let files = selection.store_loose(&self.name, &self.earlier_files, &self.node.blobs)?;
-        remember(&self.node.attempt_directory(self.attempt), &files)?;
+        record_uploads(&self.node.attempt_directory(self.attempt), &files)?;
         Ok(files)
     }
 
     /// Refuses a name that is taken, before the files are packed in vain.
     fn check_name(&self) -> Result<(), UploadError> {
         let state = self.node.replica.state();
-        let mut all =
-            catalog::of_run(&state, self.attempt.job.run, Listed::loose(self.attempt, &self.earlier_files));
-        let is_other = |one: &Listed| {
+        let mut all = catalog::run_artifacts(
+            &state,
+            self.attempt.job.run,
+            ListedArtifact::loose(self.attempt, &self.earlier_files),
+        );
+        let is_other = |one: &ListedArtifact| {
             (one.attempt, one.entry.map(|entry| entry.upload)) != (self.attempt, Some(self.number))
         };
         let Some(other) = all.remove(&self.name).filter(|one| !self.overwrite && is_other(one)) else {
@@ -125,9 +130,9 @@ impl Upload {
     }
 
     /// Ends the upload at the first block that is over the quota, or when nobody waits for it any more.
-    fn quota_watcher(&self, cancel: CancellationToken) -> Watcher {
+    fn quota_watcher(&self, cancel: CancellationToken) -> ProgressCallback {
         let freed = self.entry().map_or(0, |entry| entry.pack.stored_bytes());
-        let used = self.node.replica.state().artifact_bytes_beside(self.attempt).saturating_sub(freed);
+        let used = self.node.replica.state().artifact_quota_used(self.attempt).saturating_sub(freed);
         let quota = self.node.artifacts_quota().unwrap_or(u64::MAX);
         Box::new(move |stored| {
             if used.saturating_add(stored) > quota {
@@ -168,13 +173,17 @@ impl Upload {
 }
 
 /// The artifacts that a step can download, by name.
-pub(super) fn list_downloadable(ctx: &StepContext) -> BTreeMap<String, Listed> {
-    catalog::of_run(&ctx.node.replica.state(), ctx.attempt.job.run, Listed::loose(ctx.attempt, &ctx.uploaded))
+pub(super) fn list_downloadable(ctx: &StepContext) -> BTreeMap<String, ListedArtifact> {
+    catalog::run_artifacts(
+        &ctx.node.replica.state(),
+        ctx.attempt.job.run,
+        ListedArtifact::loose(ctx.attempt, &ctx.uploaded),
+    )
 }
 
 /// The job's directories without its container.
 pub(crate) fn layout(node: &NodeServices, directories: &AttemptDirectory, workspace: &Workspace) -> Layout {
-    let shared = |on_node: &Path, to: &str| Shared {
+    let shared = |on_node: &Path, to: &str| SharedDirectory {
         on_node: on_node.to_owned(),
         in_job: node.path_in_job(on_node, to).into(),
     };

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{Blob, CacheEntry, Native, RepoId};
+use domain::{Blob, BuiltinAction, CacheEntry, RepoId};
 use expansion::contexts;
 use expansion::traced::{blocking, spawn_blocking};
 use serde::{Deserialize, Serialize};
-use storage::blobs::Put;
+use storage::blobs::BlobWriter;
 use storage::caches::archive::Archive;
-use storage::caches::{self, CacheAccess, Kept, Paths, Places, Root, key};
+use storage::caches::{self, ArchiveSummary, CacheAccess, Destinations, Paths, Root, key};
 
 use super::container_files::ContainerFiles;
 use super::context::{RawInputs, StepContext};
@@ -50,7 +50,7 @@ pub(super) async fn restore(ctx: &StepContext, with: &RawInputs) -> Result<Built
 
 /// `actions/cache/save`.
 pub(super) async fn save(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, String> {
-    let inputs = check_inputs(ctx, Native::CacheSave, with).await;
+    let inputs = check_inputs(ctx, BuiltinAction::CacheSave, with).await;
     save_or_warn(ctx, inputs.get("key"), inputs.get("path")).await
 }
 
@@ -78,9 +78,9 @@ fn access(ctx: &StepContext) -> Result<CacheAccess, String> {
 
 /// Restores a cache if there is one. The flag says whether the first key matched exactly.
 async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(BuiltinOutput, bool), String> {
-    let inputs = check_inputs(ctx, Native::Cache, with).await;
+    let inputs = check_inputs(ctx, BuiltinAction::Cache, with).await;
     let (lookup_only, fail_on_miss) = (inputs.is_true("lookup-only"), inputs.is_true("fail-on-cache-miss"));
-    let keys = key::all(inputs.get("key"), inputs.get("restore-keys")).map_err(|e| e.to_string())?;
+    let keys = key::parse_keys(inputs.get("key"), inputs.get("restore-keys")).map_err(|e| e.to_string())?;
     let paths = match Paths::parse(inputs.get("path"), &ctx.workspace.path) {
         Ok(paths) => Some(paths),
         Err(error) if inputs.get("path").is_empty() => return Err(error.to_string()),
@@ -158,7 +158,7 @@ async fn restore_files(ctx: &StepContext, entry: &CacheEntry, paths: Paths) -> R
     let (owner, write_guard) = (ctx.owner().await.map_err(|e| e.to_string())?, ctx.write_guard.clone());
     let unpack = move |container: &mut dyn io::Write| {
         let _write_guard = write_guard;
-        let places = Places { workspace: &workspace, owner, home: &home, container };
+        let places = Destinations { workspace: &workspace, owner, home: &home, container };
         caches::unpack(archive, size, &paths, limits, places).map(drop).map_err(io::Error::other)
     };
     let unpacked = match container_files {
@@ -220,18 +220,18 @@ async fn save_cache(ctx: &StepContext, key: &str, path: &str) -> Result<(), Stri
 
 /// Blocking.
 fn pack(
-    to: Put,
+    to: BlobWriter,
     workspace: &Path,
     container_files: Option<ContainerFiles>,
     paths: &Paths,
     limits: caches::Limits,
-) -> Result<(Kept, Put), caches::Error> {
+) -> Result<(ArchiveSummary, BlobWriter), caches::Error> {
     let failed = |source| caches::Error::Io { action: "read files of the container".to_owned(), source };
     let mut archive = Archive::new(to, limits)?;
     archive.add_workspace(workspace, paths)?;
     if let Some(container_files) = container_files {
         for (root, base) in [(Root::Home, container_files.home.as_str()), (Root::Container, "")] {
-            for head in paths.heads(root) {
+            for head in paths.search_roots(root) {
                 if let Some(tar) =
                     container_files.download_tar(format!("{base}/{head}").as_ref()).map_err(failed)?
                 {
@@ -245,7 +245,7 @@ fn pack(
 
 /// The job's container. None if all paths are in the workspace.
 async fn container_for(ctx: &StepContext, paths: &Paths) -> Result<Option<ContainerFiles>, String> {
-    if paths.heads(Root::Home).is_empty() && paths.heads(Root::Container).is_empty() {
+    if paths.search_roots(Root::Home).is_empty() && paths.search_roots(Root::Container).is_empty() {
         return Ok(None);
     }
     let none = "this node runs jobs as plain processes: only paths in the workspace can be cached";

@@ -5,12 +5,12 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use domain::{Merge, Native, Repo, Resource};
+use domain::{BuiltinAction, Merge, Repo, Resource};
 use egress::Trust;
 use expansion::contexts::urls;
 use expansion::traced::blocking;
 use git::{
-    ActionRepository, Checkout, CloneUrl, LargeFiles, Point, Source, Sparse, Submodules, checkout,
+    ActionRepository, Checkout, CloneUrl, LargeFiles, ResolvedRef, Source, Sparse, Submodules, checkout,
     is_commit_id,
 };
 use rustix::fs::OFlags;
@@ -138,7 +138,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     let (id, repo) =
         ctx.repo.as_ref().ok_or("there is no repository to check out: this run belongs to none")?;
     let named = ctx.env.iter().rev().find(|(name, _)| name == "GITHUB_REPOSITORY");
-    let inputs = check_inputs(ctx, Native::Checkout, with).await;
+    let inputs = check_inputs(ctx, BuiltinAction::Checkout, with).await;
     let mut request =
         CheckoutRequest::from_inputs(&inputs, [repo.name.as_str(), named.map_or("", |(_, name)| name)])?;
     request.path = relative_to_workspace(&ctx.workspace.path, &request.path)?;
@@ -154,7 +154,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
         }
         return check_out_other_repository(ctx, request).await;
     }
-    let url = ctx.node.mirrors.url_of(repo)?;
+    let url = ctx.node.mirrors.clone_url(repo)?;
     let owner = ctx.owner().await.map_err(|error| format!("{}: {error}", ctx.directories.spool.display()))?;
     let web = if url.is_http() { None } else { web_url(repo) };
     let PushConfig { origin, config } =
@@ -162,7 +162,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     let CheckoutRequest { path, git_ref, depth, tags, .. } = request;
     // Fetch a commit by its id, so that one that is no longer on a branch is found too.
     let commit = git_ref.to_ascii_lowercase();
-    let (built_ref, built_commit) = ctx.event.built();
+    let (built_ref, built_commit) = ctx.event.ref_and_commit();
     // The forge may not have the merge of a pull request, or may have another one by now.
     let names_merge =
         |merge: &Merge| commit == merge.commit || git_ref == merge.git_ref && !merge.object.is_empty();
@@ -193,10 +193,10 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     let large_files = request.lfs.then(|| LargeFiles { url: url.clone(), credential_scope });
     let source = Source { repo: *id, url, git_ref: wanted_ref, commit: wanted_commit };
     let since = Instant::now();
-    let Point { git_ref, commit } = match merge {
+    let ResolvedRef { git_ref, commit } = match merge {
         Some(merge) => {
             node.mirrors.ensure_merge(&source, merge).await.map_err(|e| e.to_string())?;
-            Point { git_ref: built_ref.to_owned(), commit: built_commit.to_owned() }
+            ResolvedRef { git_ref: built_ref.to_owned(), commit: built_commit.to_owned() }
         }
         None => node.mirrors.ensure(&source).await.map_err(|e| e.to_string())?,
     };
@@ -289,9 +289,12 @@ async fn check_out_other_repository(
     let url = url.map_err(|error| format!("repository: {error}"))?;
     let url = request.credentials.fetch_url(&url)?.unwrap_or(url);
     let repository = ActionRepository { url: url.clone(), trust: Trust::Registered };
-    let fetched =
-        ctx.node.mirrors.bring_other(&repository, &request.git_ref, request.depth != 1 || request.tags);
-    let (mirror, Point { git_ref, commit }) = fetched.await.map_err(|error| match error {
+    let fetched = ctx.node.mirrors.fetch_other_repository(
+        &repository,
+        &request.git_ref,
+        request.depth != 1 || request.tags,
+    );
+    let (mirror, ResolvedRef { git_ref, commit }) = fetched.await.map_err(|error| match error {
         git::Error::NoSuchCommit { .. } if request.credentials == Credentials::default() => {
             format!("{error}; a private repository needs `token` or `ssh-key`")
         }

@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use containers::{Beside, ContainerId};
+use containers::{ContainerId, SidecarExecutor};
 use expansion::traced::{blocking, spawn_blocking};
 use futures::{StreamExt, TryStreamExt};
 use storage::caches::CHUNK_BYTES;
@@ -26,7 +26,7 @@ pub(super) struct ContainerFiles {
 impl ContainerFiles {
     /// None if this node runs jobs as plain processes.
     pub(super) async fn open(ctx: &StepContext) -> Result<Option<Self>, String> {
-        let Some(sidecars) = ctx.node.executor.beside() else { return Ok(None) };
+        let Some(sidecars) = ctx.node.executor.sidecars() else { return Ok(None) };
         let found = ctx.node.find_job_container(ctx.attempt, ctx.fence).await.map_err(|e| e.to_string())?;
         let id = found.ok_or("the job's container no longer exists")?.id;
         let home = find_home(ctx, sidecars, &id).await?;
@@ -36,13 +36,14 @@ impl ContainerFiles {
         Ok(Some(Self { node: Arc::clone(&ctx.node), id, home: home.trim_end_matches('/').to_owned() }))
     }
 
-    fn sidecars(&self) -> io::Result<&dyn Beside> {
-        Ok(self.node.executor.beside().ok_or(io::ErrorKind::Unsupported)?)
+    fn sidecars(&self) -> io::Result<&dyn SidecarExecutor> {
+        Ok(self.node.executor.sidecars().ok_or(io::ErrorKind::Unsupported)?)
     }
 
     /// A tar archive of an absolute path. None if the path does not exist. Blocking.
     pub(super) fn download_tar(&self, path: &Path) -> io::Result<Option<Box<dyn Read>>> {
-        let downloaded = Handle::current().block_on(self.sidecars()?.take(&self.id, &path.to_string_lossy()));
+        let downloaded =
+            Handle::current().block_on(self.sidecars()?.download(&self.id, &path.to_string_lossy()));
         let Some(tar) = downloaded.map_err(io::Error::other)? else { return Ok(None) };
         Ok(Some(Box::new(SyncIoBridge::new(StreamReader::new(tar.map_err(io::Error::other))))))
     }
@@ -59,7 +60,7 @@ impl ContainerFiles {
             let mut tar = ReaderStream::with_capacity(from, CHUNK_BYTES);
             let Some(first) = tar.try_next().await?.filter(|first| first[0] != 0) else { return Ok(()) };
             let tar = futures::stream::iter([Ok(first)]).chain(tar).boxed();
-            self.sidecars()?.give(&self.id, tar).await.map_err(io::Error::other)
+            self.sidecars()?.upload(&self.id, tar).await.map_err(io::Error::other)
         };
         let written = blocking(move || {
             let mut to = BufWriter::with_capacity(CHUNK_BYTES, SyncIoBridge::new(to));
@@ -74,7 +75,11 @@ impl ContainerFiles {
 }
 
 /// The home directory that steps see: from their environment, the container's environment, or /etc/passwd.
-async fn find_home(ctx: &StepContext, sidecars: &dyn Beside, id: &ContainerId) -> Result<String, String> {
+async fn find_home(
+    ctx: &StepContext,
+    sidecars: &dyn SidecarExecutor,
+    id: &ContainerId,
+) -> Result<String, String> {
     let home_in = |env: &[(String, String)]| {
         let home = env.iter().rev().find(|(name, value)| name == "HOME" && !value.is_empty());
         home.map(|(_, value)| value.clone())
@@ -82,12 +87,12 @@ async fn find_home(ctx: &StepContext, sidecars: &dyn Beside, id: &ContainerId) -
     if let Some(home) = home_in(&ctx.env) {
         return Ok(home);
     }
-    let config = sidecars.made_with(id).await.map_err(|e| e.to_string())?;
+    let config = sidecars.settings(id).await.map_err(|e| e.to_string())?;
     if let Some(home) = home_in(&config.env) {
         return Ok(home);
     }
     let user = config.user.split(':').next().filter(|user| !user.is_empty()).unwrap_or("0").to_owned();
-    let downloaded = sidecars.take(id, "/etc/passwd").await.map_err(|e| e.to_string())?;
+    let downloaded = sidecars.download(id, "/etc/passwd").await.map_err(|e| e.to_string())?;
     let Some(tar) = downloaded else { return Ok("/root".to_owned()) };
     let read = spawn_blocking(move || {
         let mut tar = tar::Archive::new(SyncIoBridge::new(StreamReader::new(tar.map_err(io::Error::other))));

@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use containers::{Beside, BesideSpec, ContainerId, Extras, Mount, Part};
+use containers::{ContainerExtras, ContainerId, ContainerRole, Mount, SidecarExecutor, SidecarSpec};
 use domain::ActionSource;
 use expansion::traced::{blocking, spawn_blocking};
 use futures::StreamExt;
@@ -42,12 +42,12 @@ pub(crate) async fn run(
     let node = &ctx.node;
     let sidecars = node
         .executor
-        .beside()
+        .sidecars()
         .ok_or("this node runs jobs as plain processes, so it cannot run container steps")?;
     let (entrypoint, command) = parse_command(&entrypoint, args);
     let files = ctx.directories.staging.join(format!("files-{}", ctx.order));
     let number = u16::try_from(ctx.order).map_err(|_| "the job has too many steps".to_owned())?;
-    let part = Part::Step(number);
+    let part = ContainerRole::Step(number);
     let already_exists = find_container(node, ctx, &part).await?.is_some();
     // From here on the container may exist, whatever happens to this step.
     let mut stop = StopGuard { ctx, part: Some(part.clone()) };
@@ -97,7 +97,7 @@ pub(crate) async fn run(
         }
     };
     let devices = node.devices(ctx.attempt.job, &ctx.event).map_err(|e| e.to_string())?;
-    let spec = BesideSpec {
+    let spec = SidecarSpec {
         attempt: ctx.attempt,
         fence: ctx.fence,
         part,
@@ -114,12 +114,16 @@ pub(crate) async fn run(
         resources: ctx.resources,
         pids: node.options.pids,
         slot: ctx.slot,
-        extras: Extras { devices, cpu_weight_millis: ctx.cpu_weight_millis, ..Extras::default() },
+        extras: ContainerExtras {
+            devices,
+            cpu_weight_millis: ctx.cpu_weight_millis,
+            ..ContainerExtras::default()
+        },
         lease: ctx.lease.clone(),
     };
     let source =
         ImageSource { executor: &*node.executor, name: &spec.image, credentials: credentials.as_ref() };
-    let start = || sidecars.start_beside(spec.clone(), true);
+    let start = || sidecars.start_sidecar(spec.clone(), true);
     let started = if is_pulled { source.with_repull(start).await } else { start().await };
     let (id, mut output) = started.map_err(|e| e.to_string())?;
     while let Some(bytes) = output.next().await {
@@ -147,7 +151,7 @@ pub(crate) async fn run(
 async fn find_container(
     node: &NodeServices,
     ctx: &StepContext,
-    part: &Part,
+    part: &ContainerRole,
 ) -> Result<Option<ContainerId>, String> {
     let all = node.executor.list().await.map_err(|e| e.to_string())?;
     let owner = (ctx.attempt, ctx.fence);
@@ -197,7 +201,7 @@ fn split_arguments(text: &str) -> Vec<String> {
 /// Builds the image of an action from its Dockerfile. The output becomes part of the step's.
 async fn build_image(
     ctx: &StepContext,
-    sidecars: &dyn Beside,
+    sidecars: &dyn SidecarExecutor,
     source: Option<&ActionSource>,
     directory: &str,
     file: &str,
@@ -301,7 +305,7 @@ fn read_file(root: BorrowedFd<'_>, file: &str) -> Option<Vec<u8>> {
 struct StopGuard<'a> {
     ctx: &'a StepContext,
     /// None once the container no longer needs to be stopped.
-    part: Option<Part>,
+    part: Option<ContainerRole>,
 }
 
 impl Drop for StopGuard<'_> {

@@ -73,7 +73,8 @@ impl Credentials {
         if self.token.is_empty() {
             return Ok(PushConfig { origin, config: String::new() });
         }
-        let Some(login) = url.clone().with_token(&self.token).ok().and_then(|url| url.written_token()) else {
+        let Some(login) = url.clone().with_token(&self.token).ok().and_then(|url| url.embedded_token())
+        else {
             let why = "later steps cannot push with the token: the repository has no URL with http or https";
             ctx.output.write_line(why).await;
             return Ok(PushConfig { origin, config: String::new() });

@@ -6,10 +6,10 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::{Native, Resource, RunId};
+use domain::{BuiltinAction, Resource, RunId};
 use expansion::traced::blocking;
 use futures::TryStreamExt;
-use storage::artifacts::catalog::{self, Listed};
+use storage::artifacts::catalog::{self, ListedArtifact};
 use storage::artifacts::{Layout, NamePattern, Reader, named, write_file};
 use tar::{EntryType, Header};
 use tokio::runtime::Handle;
@@ -26,7 +26,7 @@ use crate::steps::results::BuiltinOutput;
 const SPOOL: &str = "/troupe/spool";
 
 pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Result<BuiltinOutput, String> {
-    let inputs = check_inputs(ctx, Native::DownloadArtifact, with).await;
+    let inputs = check_inputs(ctx, BuiltinAction::DownloadArtifact, with).await;
     if !inputs.has("github-token") && !is_empty_or_equals(ctx, &inputs, "run-id", "GITHUB_RUN_ID") {
         ctx.output
             .warn("run-id is ignored without github-token; add that to download from another run")
@@ -36,7 +36,7 @@ pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Re
     let (layout, container_files) = layout_for_paths(ctx, inputs.get("path")).await?;
     let to = layout.destination(inputs.get("path")).map_err(|e| e.to_string())?;
     let all = match other_run(ctx, &inputs)? {
-        Some(run) => catalog::of_run(&ctx.node.replica.state(), run, std::iter::empty()),
+        Some(run) => catalog::run_artifacts(&ctx.node.replica.state(), run, std::iter::empty()),
         None => list_downloadable(ctx),
     };
     let mut chosen = select_artifacts(&all, &inputs)?;
@@ -104,10 +104,10 @@ fn requested_ids(inputs: &ActionInputs) -> impl Iterator<Item = &str> {
 }
 
 fn select_artifacts<'a>(
-    all: &'a BTreeMap<String, Listed>,
+    all: &'a BTreeMap<String, ListedArtifact>,
     inputs: &ActionInputs,
-) -> Result<Vec<&'a Listed>, String> {
-    let absent = |input: &str, wanted: &str, show: fn(&Listed) -> String| {
+) -> Result<Vec<&'a ListedArtifact>, String> {
+    let absent = |input: &str, wanted: &str, show: fn(&ListedArtifact) -> String| {
         let available = all.values().map(show).collect::<Vec<_>>().join(", ");
         let available = if available.is_empty() { "none" } else { &available };
         format!(
@@ -128,7 +128,7 @@ fn select_artifacts<'a>(
             let found = Vec::from_iter(
                 requested_ids(inputs).filter_map(|id| all.values().find(|one| one.id() == id)),
             );
-            if found.is_empty() { Err(absent("artifact-ids", wanted, Listed::id)) } else { Ok(found) }
+            if found.is_empty() { Err(absent("artifact-ids", wanted, ListedArtifact::id)) } else { Ok(found) }
         }
         _ => Err("give either name or artifact-ids, not both".to_owned()),
     }
@@ -136,7 +136,7 @@ fn select_artifacts<'a>(
 
 async fn download_artifact(
     ctx: &StepContext,
-    artifact: &Listed,
+    artifact: &ListedArtifact,
     folder: PathBuf,
     layout: &Layout,
     container_files: Option<&ContainerFiles>,

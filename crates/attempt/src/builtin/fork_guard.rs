@@ -23,7 +23,7 @@ struct PullRequest {
 impl PullRequest {
     fn from_event(event: &Event) -> Option<Self> {
         let payload = contexts::payload(event);
-        let text = |path: &[&str]| contexts::of(&payload, &[&["pull_request"], path].concat());
+        let text = |path: &[&str]| contexts::text_at(&payload, &[&["pull_request"], path].concat());
         let head_repository = text(&["head", "repo", "full_name"]);
         // On Gitea, everybody who may read a repository can open a pull request within it, without a branch.
         let has_branch =
@@ -114,8 +114,8 @@ async fn belongs_to_repository(mirrors: &Mirrors, wanted: &Source, commit: &str)
         Some(request) => {
             let head =
                 mirrors.ensure(&Source { git_ref: format!("{request}/head"), ..wanted.clone() }).await?;
-            mirrors.is_seen(wanted, &head.commit).await
+            mirrors.is_on_branch_or_tag(wanted, &head.commit).await
         }
-        None => mirrors.is_seen(wanted, commit).await,
+        None => mirrors.is_on_branch_or_tag(wanted, commit).await,
     }
 }

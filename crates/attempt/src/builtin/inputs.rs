@@ -1,6 +1,6 @@
 //! Checks the inputs of actions by name.
 
-use domain::Native;
+use domain::BuiltinAction;
 
 use super::context::{RawInputs, StepContext};
 
@@ -25,7 +25,7 @@ impl ActionInputs {
 }
 
 /// Returns the inputs that an action uses. Names those without effect in the log, and warns of all others.
-pub(super) async fn check_inputs(ctx: &StepContext, what: Native, with: &RawInputs) -> ActionInputs {
+pub(super) async fn check_inputs(ctx: &StepContext, what: BuiltinAction, with: &RawInputs) -> ActionInputs {
     let (action, (known, ignored)) = (what.as_str(), workflow::input_names(what));
     let [known, ignored] = [known, ignored].map(|names| Vec::from_iter(names.split(' ')));
     let (mut found, mut ignored_names) = (Vec::new(), Vec::new());

@@ -12,7 +12,7 @@ mod fork_guard;
 mod inputs;
 mod upload;
 
-use domain::Native;
+use domain::BuiltinAction;
 
 use crate::steps::results::BuiltinOutput;
 use context::{RawInputs, StepContext};
@@ -20,7 +20,7 @@ use context::{RawInputs, StepContext};
 /// Runs an action. The error is a message for the person who pushed.
 pub(crate) async fn run(
     ctx: &StepContext,
-    what: Native,
+    what: BuiltinAction,
     version: u16,
     with: &RawInputs,
 ) -> Result<BuiltinOutput, String> {
@@ -36,24 +36,24 @@ pub(crate) async fn run(
     };
     let with = &with.iter().map(translate).collect();
     match what {
-        Native::Checkout => checkout::run(ctx, with).await,
-        Native::Cache => cache::run(ctx, with).await,
-        Native::CacheRestore => cache::restore(ctx, with).await,
-        Native::CacheSave => cache::save(ctx, with).await,
-        Native::UploadArtifact => upload::run(ctx, version, with).await,
-        Native::DownloadArtifact => download::run(ctx, version, with).await,
+        BuiltinAction::Checkout => checkout::run(ctx, with).await,
+        BuiltinAction::Cache => cache::run(ctx, with).await,
+        BuiltinAction::CacheRestore => cache::restore(ctx, with).await,
+        BuiltinAction::CacheSave => cache::save(ctx, with).await,
+        BuiltinAction::UploadArtifact => upload::run(ctx, version, with).await,
+        BuiltinAction::DownloadArtifact => download::run(ctx, version, with).await,
     }
 }
 
 /// Runs an action's work at the end of the job. `state` comes from the result of the action's main step.
 pub(crate) async fn post(
     ctx: &StepContext,
-    what: Native,
+    what: BuiltinAction,
     with: &RawInputs,
     state: &str,
 ) -> Result<BuiltinOutput, String> {
     match what {
-        Native::Cache => cache::post(ctx, with, state).await,
+        BuiltinAction::Cache => cache::post(ctx, with, state).await,
         _ => Ok(BuiltinOutput::default()),
     }
 }

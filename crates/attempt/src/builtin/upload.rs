@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use domain::{Artifact, Native};
+use domain::{Artifact, BuiltinAction};
 use expansion::traced::spawn_blocking;
-use storage::artifacts::catalog::Listed;
-use storage::artifacts::{Error, Selection, Stage, Take, View, named};
+use storage::artifacts::catalog::ListedArtifact;
+use storage::artifacts::{Error, FetchArchive, JobFileSystem, Selection, StagingDirectory, named};
 use tokio_util::sync::CancellationToken;
 
 use super::artifacts::{Upload, UploadError, layout_for_paths};
@@ -19,7 +19,7 @@ use crate::steps::results::BuiltinOutput;
 pub(super) const LAST_APPENDING_VERSION: u16 = 3;
 
 pub(super) async fn run(ctx: &StepContext, version: u16, with: &RawInputs) -> Result<BuiltinOutput, String> {
-    let inputs = check_inputs(ctx, Native::UploadArtifact, with).await;
+    let inputs = check_inputs(ctx, BuiltinAction::UploadArtifact, with).await;
     let mut upload = Upload {
         node: Arc::clone(&ctx.node),
         attempt: ctx.attempt,
@@ -127,16 +127,17 @@ async fn selector(
     let (directory, write_guard) = (ctx.directories.staging.join("artifact"), ctx.write_guard.clone());
     Ok(move || {
         let stage = container_files.map(|container_files| {
-            let take: Take = Box::new(move |path| {
+            let take: FetchArchive = Box::new(move |path| {
                 // The next step must wait until the stage is removed.
                 let _write_guard = &write_guard;
                 Ok(container_files
                     .download_tar(path)?
                     .map(|from| Box::new(CancellableReader { from, cancel: cancel.clone() }) as _))
             });
-            Stage::new(directory, take, limits, blobs)
+            StagingDirectory::new(directory, take, limits, blobs)
         });
-        let selection = named::select(View::open(layout, stage.transpose()?)?, &paths, hidden, limits)?;
+        let selection =
+            named::select(JobFileSystem::open(layout, stage.transpose()?)?, &paths, hidden, limits)?;
         Ok(if is_plain_file { selection.without_directories() } else { selection })
     })
 }
@@ -161,8 +162,9 @@ async fn report_upload(
     upload: &Upload,
     loose: Vec<Artifact>,
 ) -> Result<BuiltinOutput, String> {
-    let packed = upload.indexed_entry().map(|entry| Listed::packed(ctx.attempt, &upload.name, &entry));
-    let artifact = packed.or_else(|| Listed::loose(ctx.attempt, &loose).next());
+    let packed =
+        upload.indexed_entry().map(|entry| ListedArtifact::packed(ctx.attempt, &upload.name, &entry));
+    let artifact = packed.or_else(|| ListedArtifact::loose(ctx.attempt, &loose).next());
     let artifact = artifact.ok_or("another job has deleted the artifact")?;
     let (files, bytes) = artifact.contents.totals();
     ctx.output.write_line(&format!("Artifact {}: {files} files, {bytes} bytes", artifact.name)).await;

@@ -120,7 +120,7 @@ impl AttemptDirectory {
 
     /// The mount of the permit, for the init of the job's container.
     pub(crate) fn permit_mount(&self) -> Mount {
-        Mount::readable(self.permit.clone(), format!("{CONTROL_MOUNT}/{}", permit::FILE))
+        Mount::read_only(self.permit.clone(), format!("{CONTROL_MOUNT}/{}", permit::FILE))
     }
 
     /// Creates the attempt's directory, which no other user of this machine may enter. Blocking.
@@ -268,7 +268,9 @@ pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> 
     let all = AttemptDirectory::new(root.to_owned());
     trash.discard(all.job_directories().into_iter().chain([&all.toolkit]))?;
     // Remove the fence last: as long as it exists, the cleanup is repeated.
-    for file in [REMEMBERED, PAUSE_FILE, permit::FILE, EVENT_FILE, VARIABLES, TOKEN, LogStore::JOURNAL] {
+    for file in
+        [REMEMBERED, PAUSE_FILE, permit::FILE, EVENT_FILE, VARIABLES, TOKEN, LogStore::REPLAY_LOG_FILE]
+    {
         remove_file(&root.join(file))?;
     }
     remove_file(&root.join(FENCE_FILE))

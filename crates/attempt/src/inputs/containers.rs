@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use containers::beside::{Called, ServicePort, Volume, service_name};
-use containers::{Error, Extras, Part, options, shares};
+use containers::sidecar::{ContainerNames, ServicePort, Volume, parse_service_name};
+use containers::{ContainerExtras, ContainerRole, Error, options, shares};
 use domain::{Container, RepoId, Resources, Service, VolumeScope};
 use workflow::expression::Value;
 
@@ -15,7 +15,7 @@ use super::workspace::Workspace;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct JobContainers {
     /// Extras of the job's own container.
-    pub(crate) extras: Extras,
+    pub(crate) extras: ContainerExtras,
     /// Where the job's own container also sees the workspace.
     pub(crate) folders: Vec<WorkspaceVolume>,
     /// Resources of the job's own container, without the services' share.
@@ -39,7 +39,7 @@ pub(crate) const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 pub(crate) struct ServiceContainer {
     pub(crate) name: String,
     pub(crate) container: Container,
-    pub(crate) extras: Extras,
+    pub(crate) extras: ContainerExtras,
     pub(crate) folders: Vec<WorkspaceVolume>,
     pub(crate) resources: Resources,
     /// Each port with the port at which it is reachable on the job's `localhost`.
@@ -69,14 +69,14 @@ impl JobContainers {
             let mut container = container.clone();
             let folders = WorkspaceVolume::extract_from_volumes(&mut container, workspace, is_service)?;
             let extras = parse_extras(&container, volumes, &mut temporary_volumes)?;
-            Ok((Extras { cpu_weight_millis: weight, ..extras }, folders))
+            Ok((ContainerExtras { cpu_weight_millis: weight, ..extras }, folders))
         };
         let (mut extras, folders) = read(own, false).map_err(|e| named("container", e))?;
         let mut local_ports = LocalPorts::new(&services);
         let mut all = Vec::new();
         for Service { name, container } in services {
             let what = format!("services.{name}");
-            let name = service_name(name).map_err(|e| named(&what, e))?;
+            let name = parse_service_name(name).map_err(|e| named(&what, e))?;
             let (extras, folders) = read(container, true).map_err(|e| named(&what, e))?;
             let ports = local_ports.assign(container).map_err(|e| named(&what, e))?;
             all.push(ServiceContainer {
@@ -92,7 +92,8 @@ impl JobContainers {
             .map_err(|e| named("services", e))?;
         let mut memory: Vec<_> = all.iter().map(|one| one.extras.options.memory).collect();
         memory.extend(has_engine.then_some(None));
-        let (resources, mut shares) = shares::shares(job, &memory).map_err(|e| named("services", e))?;
+        let (resources, mut shares) =
+            shares::divide_memory(job, &memory).map_err(|e| named("services", e))?;
         let engine_share = if has_engine { shares.pop() } else { None };
         let engine = engine_share.map(|share| JobEngine::new(&mut extras, share));
         for (one, share) in all.iter_mut().zip(shares) {
@@ -119,20 +120,21 @@ impl JobContainers {
 
     /// The context `job`, without its status. If the job has a container, services are reachable by name and
     /// keep their own ports.
-    pub(crate) fn context(&self, called: impl Fn(&Part) -> Called) -> Value {
-        let container =
-            |Called { id, network }: Called| [("id", Value::text(id)), ("network", Value::text(network))];
+    pub(crate) fn context(&self, called: impl Fn(&ContainerRole) -> ContainerNames) -> Value {
+        let container = |ContainerNames { id, network }: ContainerNames| {
+            [("id", Value::text(id)), ("network", Value::text(network))]
+        };
         let service = |one: &ServiceContainer| {
             let port = |(port, at): &(ServicePort, u16)| {
-                let at = if self.is_on_host { *at } else { port.own };
-                (port.own.to_string(), Value::text(at.to_string()))
+                let at = if self.is_on_host { *at } else { port.container };
+                (port.container.to_string(), Value::text(at.to_string()))
             };
             let ports = Value::object(one.ports.iter().map(port));
-            let own = container(called(&Part::Service(one.name.clone())));
+            let own = container(called(&ContainerRole::Service(one.name.clone())));
             (one.name.clone(), Value::object(own.into_iter().chain([("ports", ports)])))
         };
         Value::object([
-            ("container", Value::object(container(called(&Part::Job)))),
+            ("container", Value::object(container(called(&ContainerRole::Job)))),
             ("services", Value::object(self.services.iter().map(service))),
         ])
     }
@@ -165,11 +167,11 @@ impl LocalPorts {
         let assign_port = |text: &String| {
             let port: ServicePort = text.parse()?;
             if port.udp {
-                return Ok((port, port.own));
+                return Ok((port, port.container));
             }
             let free = |at: &u16| !self.requested.contains(at) && !self.assigned.contains(at);
             let requested = port.host.filter(|at| !self.assigned.contains(at));
-            let at = requested.or_else(|| (port.own..=u16::MAX).find(free)).unwrap_or(port.own);
+            let at = requested.or_else(|| (port.container..=u16::MAX).find(free)).unwrap_or(port.container);
             self.assigned.insert(at);
             Ok((port, at))
         };
@@ -182,8 +184,9 @@ fn parse_extras(
     container: &Container,
     owner: Option<(RepoId, VolumeScope)>,
     temporary: &mut BTreeSet<String>,
-) -> Result<Extras, Error> {
-    let mut extras = Extras { options: options::parse(&container.options)?, ..Extras::default() };
+) -> Result<ContainerExtras, Error> {
+    let mut extras =
+        ContainerExtras { options: options::parse(&container.options)?, ..ContainerExtras::default() };
     let (repo, scope) = owner.unzip();
     let scope = scope.unwrap_or(VolumeScope::Job);
     for text in &container.volumes {
@@ -196,7 +199,7 @@ fn parse_extras(
             );
             return Err(Error::NotAllowed { action: "mount a volume", why });
         }
-        extras.volumes.push(volume.within(scope));
+        extras.volumes.push(volume.scoped_to(scope));
     }
     Ok(extras)
 }
@@ -217,15 +220,16 @@ pub(crate) fn docker_host_variable() -> (String, String) {
 /// The container of the engine.
 #[derive(Debug, Clone)]
 pub(crate) struct JobEngine {
-    pub(crate) extras: Extras,
+    pub(crate) extras: ContainerExtras,
     pub(crate) resources: Resources,
 }
 
 impl JobEngine {
     /// The job's container shares the engine's network, so the engine gets the names that the job's container would
     /// have there.
-    pub(crate) fn new(job: &mut Extras, resources: Resources) -> Self {
-        let mut extras = Extras { cpu_weight_millis: job.cpu_weight_millis, ..Extras::default() };
+    pub(crate) fn new(job: &mut ContainerExtras, resources: Resources) -> Self {
+        let mut extras =
+            ContainerExtras { cpu_weight_millis: job.cpu_weight_millis, ..ContainerExtras::default() };
         extras.options.hostname = job.options.hostname.take();
         extras.options.aliases = std::mem::take(&mut job.options.aliases);
         extras.volumes.push(Volume { name: None, path: ENGINE_DATA.to_owned(), read_only: false });
@@ -305,8 +309,9 @@ mod tests {
         let two =
             [with_ports("a", &["5432", "8080:80"]), with_ports("b", &["5432:5432", "8080:80", "53/udp"])];
         let found = JobContainers::new(&Container::default(), &two, SIZE, &workspace, None, false)?;
-        let at =
-            |n: usize| found.services[n].ports.iter().map(|(port, at)| (port.own, *at)).collect::<Vec<_>>();
+        let at = |n: usize| {
+            found.services[n].ports.iter().map(|(port, at)| (port.container, *at)).collect::<Vec<_>>()
+        };
         assert_eq!((at(0), at(1)), (vec![(5432, 5433), (80, 8080)], vec![(5432, 5432), (80, 80), (53, 53)]));
         let mounting = |volumes: &[&str]| {
             let mut service = service("db", "x", "");

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use containers::beside::Volume;
+use containers::sidecar::Volume;
 use containers::{Error, Mount};
 use domain::Container;
 

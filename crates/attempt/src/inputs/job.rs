@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use containers::Part;
+use containers::ContainerRole;
 use domain::{
-    Action, AttemptId, ClusterState, Event, JobId, JobSpec, Native, Repo, RepoId, Resource, Variables,
+    Action, AttemptId, BuiltinAction, ClusterState, Event, JobId, JobSpec, Repo, RepoId, Resource, Variables,
 };
 use expansion::contexts::{self, JobFacts, environment};
 use expansion::job_secrets::{JobSecrets, SecretError};
-use storage::artifacts::Shared;
-use storage::logs::Listening;
+use storage::artifacts::SharedDirectory;
+use storage::logs::FilterSettings;
 use workflow::expression::Value;
 use workflow::steps;
 
@@ -169,7 +169,7 @@ impl JobInputs {
             node_path_prefix: format!("{}/node", node.path_in_job(&directories.runtimes, RUNTIMES_MOUNT)),
             spec: Arc::clone(&spec),
         };
-        let sequencer = steps::Course::new(inputs.sequencer_inputs());
+        let sequencer = steps::StepSequencer::new(inputs.sequencer_inputs());
         let mut container = sequencer.container(&spec.container)?;
         let services = sequencer.services()?;
         let volumes = repo.as_ref().map(|(id, repo)| (*id, repo.volume_scope(&run.event)));
@@ -190,8 +190,8 @@ impl JobInputs {
             |name| format!("volume {name} is empty and ends with the job: this run's trust level is too low");
         inputs.restriction_notices.extend(inputs.containers.temporary_volumes.iter().map(temporary));
         inputs.size.has_memory_option = inputs.containers.extras.options.memory.is_some();
-        if let Some(sidecars) = node.executor.beside().filter(|_| spec.expressions) {
-            let called = |part: &Part| sidecars.called(attempt, part, slot);
+        if let Some(sidecars) = node.executor.sidecars().filter(|_| spec.expressions) {
+            let called = |part: &ContainerRole| sidecars.names(attempt, part, slot);
             inputs.contexts.push(("job".to_owned(), inputs.containers.context(called)));
         }
         inputs.image = match container.image.is_empty() {
@@ -215,15 +215,15 @@ impl JobInputs {
     }
 
     /// The inputs for sequencing the job's steps.
-    pub(crate) fn sequencer_inputs(&self) -> steps::Given {
-        steps::Given {
+    pub(crate) fn sequencer_inputs(&self) -> steps::SequencerInput {
+        steps::SequencerInput {
             spec: Arc::clone(&self.spec),
             path: self.workflow_path.to_string(),
             workspace: self.workspace.path.clone(),
             actions: self.actions_path.clone(),
             node: self.node_path_prefix.clone(),
             contexts: self.contexts.clone(),
-            facts: self.fixed_variables.clone(),
+            fixed_env: self.fixed_variables.clone(),
             secrets: self.secrets.values().cloned().collect(),
         }
     }
@@ -233,14 +233,16 @@ impl JobInputs {
         &self,
         node: &NodeServices,
         directories: &AttemptDirectory,
-    ) -> Option<Listening> {
+    ) -> Option<FilterSettings> {
         let debug = is_debug_enabled(&self.secrets);
         let named = |(name, value): (&String, &String)| {
             (name.trim_start_matches(PASSED_PREFIX).to_owned(), value.clone())
         };
         let secrets = || self.secrets.iter().map(named).collect();
-        let shared =
-            |on_node: &PathBuf, in_job: String| Shared { on_node: on_node.clone(), in_job: in_job.into() };
+        let shared = |on_node: &PathBuf, in_job: String| SharedDirectory {
+            on_node: on_node.clone(),
+            in_job: in_job.into(),
+        };
         let [_, temp] = directories.shared_mounts();
         let directories = vec![
             shared(&directories.workspace, self.workspace.path.clone()),
@@ -251,7 +253,7 @@ impl JobInputs {
             shared(&directories.actions, self.actions_path.clone()),
         ];
         let release = node.replica.state().release;
-        self.spec.expressions.then(|| Listening { secrets: secrets(), debug, directories, release })
+        self.spec.expressions.then(|| FilterSettings { secrets: secrets(), debug, directories, release })
     }
 
     /// The credentials that the job has for an image, if any.
@@ -265,7 +267,8 @@ impl JobInputs {
     /// The repository whose objects the container may see. Only if a step may check it out. Jobs of a low
     /// level see only the objects of what they check out.
     pub(crate) fn visible_mirror(&self) -> Option<RepoId> {
-        let checks_out = |action: &Action| matches!(action, Action::Native { what: Native::Checkout, .. });
+        let checks_out =
+            |action: &Action| matches!(action, Action::Native { what: BuiltinAction::Checkout, .. });
         let sees =
             self.event.may_use(Resource::GitObjects) && plan::may_have_action(&self.spec.steps, &checks_out);
         self.repo.as_ref().filter(|_| sees).map(|(id, _)| *id)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use domain::{Action, JobSpec, LateAction, StepSpec};
+use domain::{Action, DeferredAction, JobSpec, StepSpec};
 use init::wire;
 
 /// How long to wait for output after a step has ended, if a process that it left behind keeps its pipes open.
@@ -43,7 +43,7 @@ fn count_steps(all: &[StepSpec]) -> usize {
 /// Whether any step has a matching action. True for actions that are read from the workspace, which are not known yet.
 pub(crate) fn may_have_action(steps: &[StepSpec], wanted: &dyn Fn(&Action) -> bool) -> bool {
     steps.iter().any(|step| {
-        matches!(step.late.as_deref(), Some(LateAction::InWorkspace { .. }))
+        matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { .. }))
             || wanted(&step.action)
             || matches!(&step.action, Action::Composite { steps, .. } if may_have_action(steps, wanted))
     })

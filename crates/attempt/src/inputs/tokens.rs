@@ -36,7 +36,7 @@ fn permissions(contexts: &str, event: &Event) -> Permissions {
     let mut permissions: Permissions = match contexts.get("permissions") {
         Some(stated) => serde_json::from_value(stated.clone()).unwrap_or_default(),
         None => {
-            let limited = workflow::model::Permissions::limited();
+            let limited = workflow::model::Permissions::restricted_default();
             limited
                 .levels()
                 .into_iter()
@@ -91,8 +91,8 @@ mod tests {
 
     #[test]
     fn forks_only_read_and_files_decide_otherwise() {
-        let push = Event::of(EventKind::Push);
-        let fork = Event { from_fork: true, ..Event::of(EventKind::PullRequest) };
+        let push = Event::new(EventKind::Push);
+        let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
         let of = |contexts, event: &Event| {
             permissions(contexts, event)
                 .into_iter()

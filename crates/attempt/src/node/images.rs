@@ -23,7 +23,7 @@ pub(crate) struct ImageSource<'a> {
 
 impl ImageSource<'_> {
     pub(crate) async fn pull(self) -> Result<(), Error> {
-        match (self.credentials, self.executor.beside()) {
+        match (self.credentials, self.executor.sidecars()) {
             (Some(credentials), Some(sidecars)) => {
                 sidecars.ensure_image_as(self.name, Some(credentials)).await
             }
@@ -69,7 +69,7 @@ impl PinnedImages {
 
 /// Evicts images and volumes whenever that is necessary. Never returns.
 pub(crate) async fn keep_within_budget(executor: &dyn Executor, pinned: &PinnedImages) {
-    let Some(sidecars) = executor.beside() else { return std::future::pending().await };
+    let Some(sidecars) = executor.sidecars() else { return std::future::pending().await };
     let mut was_over = false;
     loop {
         match sidecars.evict(&pinned.names(), &record_eviction).await {

@@ -9,7 +9,7 @@ use containers::eviction::Budget;
 use domain::{ClusterState, Event, JobId, Labels, NodeId, NodeName, Policy, RepoId, RepoName};
 use expansion::isolation::Isolation;
 use expansion::job_secrets::JobSecrets;
-use expansion::published::Rules;
+use expansion::published::ActionRules;
 use storage::artifacts::Limits;
 use storage::caches;
 
@@ -62,18 +62,18 @@ impl Options {
 }
 
 /// Returns the secrets for a job of a repository whose run has this event.
-pub type Secrets = Arc<dyn Fn(&ClusterState, RepoId, JobId, &Event) -> JobSecrets + Send + Sync>;
+pub type SecretSource = Arc<dyn Fn(&ClusterState, RepoId, JobId, &Event) -> JobSecrets + Send + Sync>;
 
 /// What attempts need for actions of other repositories.
 #[derive(Debug, Clone)]
-pub struct Published {
-    pub rules: Arc<Rules>,
+pub struct PublishedActions {
+    pub rules: Arc<ActionRules>,
     pub runtimes: Arc<Runtimes>,
     /// Where actions are parsed that a running job needs.
     pub isolation: Isolation,
 }
 
-impl Published {
+impl PublishedActions {
     /// Settings without a server for actions and without Node.js.
     pub(crate) fn disabled() -> Self {
         let runtimes = Arc::new(Runtimes::new(nodejs::Options::default()));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use containers::{ContainerId, Device, Executor, Found, FoundState, Part};
+use containers::{ContainerId, ContainerRole, Device, Executor, ListedContainer, ListedState};
 use domain::settings::{
     ARTIFACT_FILES, ARTIFACT_MIB, ARTIFACTS_REPOSITORY_MIB, CACHES_REPOSITORY_MIB, PUBLIC_URL,
 };
@@ -20,7 +20,7 @@ use storage::logs::LogStore;
 
 use super::devices::DeviceError;
 use super::images::PinnedImages;
-use super::options::{Options, Published, Secrets};
+use super::options::{Options, PublishedActions, SecretSource};
 use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
 use crate::disk::trash::Trash;
 use crate::github_app::App;
@@ -36,8 +36,8 @@ pub(crate) struct NodeServices {
     pub(crate) mirrors: Mirrors,
     pub(crate) trash: Arc<Trash>,
     pub(crate) pinned_images: PinnedImages,
-    pub(crate) secrets: OnceLock<Secrets>,
-    pub(crate) published: OnceLock<Published>,
+    pub(crate) secrets: OnceLock<SecretSource>,
+    pub(crate) published: OnceLock<PublishedActions>,
     pub(crate) github_app: OnceLock<App>,
 }
 
@@ -48,29 +48,29 @@ impl NodeServices {
 
     /// The path at which the job sees a directory of this machine.
     pub(crate) fn path_in_job(&self, directory: &Path, inside: &str) -> String {
-        self.executor.seen(directory, inside).to_string_lossy().into_owned()
+        self.executor.path_in_job(directory, inside).to_string_lossy().into_owned()
     }
 
     pub(crate) fn artifact_limits(&self) -> Limits {
         let (state, own) = (self.replica.state(), self.options.artifacts);
         Limits {
-            files: state.agreed(&ARTIFACT_FILES).unwrap_or(own.files),
-            bytes: state.agreed(&ARTIFACT_MIB).map_or(own.bytes, |mib| mib << 20),
+            files: state.agreed_setting(&ARTIFACT_FILES).unwrap_or(own.files),
+            bytes: state.agreed_setting(&ARTIFACT_MIB).map_or(own.bytes, |mib| mib << 20),
         }
     }
 
     pub(crate) fn artifacts_quota(&self) -> Option<u64> {
-        let agreed = self.replica.state().agreed(&ARTIFACTS_REPOSITORY_MIB);
+        let agreed = self.replica.state().agreed_setting(&ARTIFACTS_REPOSITORY_MIB);
         agreed.map_or(self.options.artifacts_quota, |mib| (mib > 0).then_some(mib << 20))
     }
 
     /// Caches beyond this size are deleted, so the largest value of any member counts.
     pub(crate) fn caches_quota(&self) -> u64 {
-        self.options.caches_bytes.max(self.replica.state().largest(&CACHES_REPOSITORY_MIB) << 20)
+        self.options.caches_bytes.max(self.replica.state().largest_setting(&CACHES_REPOSITORY_MIB) << 20)
     }
 
     pub(crate) fn public_url(&self) -> String {
-        self.replica.state().agreed(&PUBLIC_URL).unwrap_or_else(|| self.options.public_url.clone())
+        self.replica.state().agreed_setting(&PUBLIC_URL).unwrap_or_else(|| self.options.public_url.clone())
     }
 
     pub(crate) fn devices(&self, job: JobId, event: &Event) -> Result<BTreeSet<Device>, DeviceError> {
@@ -91,16 +91,17 @@ impl NodeServices {
         &self,
         attempt: AttemptId,
         fence: Fence,
-    ) -> Result<Option<Found>, containers::Error> {
+    ) -> Result<Option<ListedContainer>, containers::Error> {
         let all = self.executor.list().await?;
-        let same =
-            |found: &Found| found.attempt == attempt && found.fence == fence && found.part == Part::Job;
+        let same = |found: &ListedContainer| {
+            found.attempt == attempt && found.fence == fence && found.part == ContainerRole::Job
+        };
         let mut found = all.into_iter().find(same);
         // The engine goes on with a start that a killed process of this node has asked for.
-        if let Some(found) = found.as_mut().filter(|found| found.state == FoundState::Created)
+        if let Some(found) = found.as_mut().filter(|found| found.state == ListedState::Created)
             && self.executor.has_started(&found.id).await?
         {
-            found.state = FoundState::Running;
+            found.state = ListedState::Running;
         }
         Ok(found)
     }
@@ -116,7 +117,9 @@ impl NodeServices {
 
     /// Ends all containers of an attempt except the job's own. Retries until the executor answers.
     pub(crate) async fn remove_sidecars(&self, attempt: AttemptId, fence: Fence) {
-        while let Err(error) = self.try_remove_containers(attempt, fence, |part| *part != Part::Job).await {
+        while let Err(error) =
+            self.try_remove_containers(attempt, fence, |part| *part != ContainerRole::Job).await
+        {
             tracing::warn!(%attempt, %error, "cannot remove the services of an attempt yet; its slot stays taken");
             tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
         }
@@ -127,22 +130,23 @@ impl NodeServices {
         &self,
         attempt: AttemptId,
         fence: Fence,
-        which: impl Fn(&Part) -> bool,
+        which: impl Fn(&ContainerRole) -> bool,
     ) -> Result<(), containers::Error> {
         let mut all = self.executor.list().await?;
         // The job's container shares the network of its engine. Podman removes the engine only after it.
-        all.sort_by_key(|found| found.part == Part::Engine);
-        let same = |found: &Found| found.attempt == attempt && found.fence == fence && which(&found.part);
+        all.sort_by_key(|found| found.part == ContainerRole::Engine);
+        let same =
+            |found: &ListedContainer| found.attempt == attempt && found.fence == fence && which(&found.part);
         for found in all.into_iter().filter(same) {
-            if found.part == Part::Engine && found.state == FoundState::Running {
+            if found.part == ContainerRole::Engine && found.state == ListedState::Running {
                 self.reclaim_engine_files(&found.id).await;
             }
-            if found.part == Part::Engine && !which(&Part::Job) {
+            if found.part == ContainerRole::Engine && !which(&ContainerRole::Job) {
                 self.executor.stop(&found.id, Duration::ZERO).await?;
                 continue;
             }
             match self.executor.remove(&found.id).await {
-                Err(error) if found.state == FoundState::Running => return Err(error),
+                Err(error) if found.state == ListedState::Running => return Err(error),
                 Err(error @ containers::Error::Unreachable(_)) => return Err(error),
                 Err(error) => {
                     tracing::warn!(%attempt, %error, "cannot remove a stopped container; retrying at the next start of this node");
@@ -156,8 +160,9 @@ impl NodeServices {
     /// Takes ownership of the files that the containers of a job's engine wrote, so that this process can delete
     /// them. Call this before the engine is removed.
     pub(crate) async fn reclaim_engine_files(&self, engine: &ContainerId) {
-        let Some(sidecars) = self.executor.beside() else { return };
-        if let Err(error) = sidecars.give_back(engine, &[WORKSPACE, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await
+        let Some(sidecars) = self.executor.sidecars() else { return };
+        if let Err(error) =
+            sidecars.reclaim_ownership(engine, &[WORKSPACE, WORKSPACE_PARENT_MOUNT, TEMP_MOUNT]).await
         {
             tracing::warn!(id = engine.0, %error, "cannot take back the files of a job's Docker engine");
         }

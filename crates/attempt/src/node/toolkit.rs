@@ -51,7 +51,7 @@ pub(crate) fn start(
 
 /// Jobs that run as plain processes share the machine's loopback network, so each gets an address of its own.
 fn choose_address(node: &NodeServices) -> SocketAddr {
-    let host = match node.executor.beside() {
+    let host = match node.executor.sidecars() {
         Some(_) => Ipv4Addr::LOCALHOST,
         None => Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), rand::random()),
     };
@@ -90,5 +90,5 @@ fn mounted_directory(directories: &AttemptDirectory) -> PathBuf {
 
 /// Mounts the socket's directory, not the socket, because a restarted node creates a new one.
 pub(crate) fn mount(directories: &AttemptDirectory) -> Mount {
-    Mount::readable(mounted_directory(directories), format!("{CONTROL_MOUNT}/{TOOLKIT}"))
+    Mount::read_only(mounted_directory(directories), format!("{CONTROL_MOUNT}/{TOOLKIT}"))
 }

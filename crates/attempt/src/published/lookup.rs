@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ActionSource, LateAction};
+use domain::{ActionSource, DeferredAction};
 use expansion::delivery::ActionPins;
 use expansion::isolation::tasks::{ReadAction, Repository};
 use expansion::traced::spawn_blocking;
 use tokio::time::Instant;
-use workflow::model::{Files, Pinned};
-use workflow::steps::{Found, Wanted};
-use workflow::{Remote, directory_of};
+use workflow::model::{Files, PinResult};
+use workflow::steps::{ActionLookup, ActionRequest};
+use workflow::{Remote, local_directory};
 
 use super::provider::{ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT};
 use crate::disk::hashes;
@@ -30,12 +30,12 @@ impl Files for WorkspaceFiles {
         hashes::read_workspace_file(
             &self.workspace,
             &self.path_in_job,
-            Path::new(&directory_of(uses)?),
+            Path::new(&local_directory(uses)?),
             git::MAX_WORKFLOW_BYTES,
         )
     }
 
-    fn pin(&self, at: &Remote) -> Pinned {
+    fn pin(&self, at: &Remote) -> PinResult {
         self.pins.pin(at)
     }
 
@@ -54,15 +54,15 @@ impl Repository for WorkspaceFiles {
     }
 }
 
-pub(crate) async fn resolve_action(provider: ActionProvider, wanted: Wanted) -> Found {
+pub(crate) async fn resolve_action(provider: ActionProvider, wanted: ActionRequest) -> ActionLookup {
     // A step with a built-in action does not wait: its server may never be in reach.
     let timeout =
-        if matches!(wanted.late, LateAction::Published { .. }) { Duration::ZERO } else { FETCH_TIMEOUT };
+        if matches!(wanted.late, DeferredAction::Published { .. }) { Duration::ZERO } else { FETCH_TIMEOUT };
     let until = Instant::now() + timeout;
     loop {
         match try_resolve_action(&provider, wanted.clone()).await {
             Ok(found) => return found,
-            Err(why) if Instant::now() >= until => return Found::Unusable(why),
+            Err(why) if Instant::now() >= until => return ActionLookup::Unusable(why),
             Err(why) => tracing::warn!(why, "a step waits for what its action needs"),
         }
         tokio::time::sleep(FETCH_RETRY_DELAY).await;
@@ -72,20 +72,20 @@ pub(crate) async fn resolve_action(provider: ActionProvider, wanted: Wanted) -> 
 /// An error is transient, so the caller may retry.
 async fn try_resolve_action(
     provider: &ActionProvider,
-    Wanted { late, inputs, .. }: Wanted,
-) -> Result<Found, String> {
+    ActionRequest { late, inputs, .. }: ActionRequest,
+) -> Result<ActionLookup, String> {
     let rules = Arc::new(provider.published.rules.in_force(&provider.node.replica.state()));
     let files = Arc::new(WorkspaceFiles {
         workspace: provider.directories.workspace.clone(),
         path_in_job: provider.workspace.clone().into(),
         pins: ActionPins::new(provider.node.mirrors.clone(), rules, provider.shared_repositories()),
     });
-    if let LateAction::InWorkspace { path, digest, .. } = &late {
+    if let DeferredAction::InWorkspace { path, digest, .. } = &late {
         let (path, files) = (path.clone(), Arc::clone(&files));
         let found = spawn_blocking(move || workflow::digest_of_action(&path, &*files));
         match found.await.map_err(|join| join.to_string())? {
-            None => return Ok(Found::Absent),
-            found if found == *digest => return Ok(Found::Unchanged),
+            None => return Ok(ActionLookup::Absent),
+            found if found == *digest => return Ok(ActionLookup::Unchanged),
             Some(_) => {}
         }
     }
@@ -95,8 +95,8 @@ async fn try_resolve_action(
     }
     let action = match read.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(action) => action,
-        Err(why) => return Ok(Found::Unusable(why)),
+        Err(why) => return Ok(ActionLookup::Unusable(why)),
     };
     provider.add(&action).await?;
-    Ok(Found::Other(Box::new(action)))
+    Ok(ActionLookup::Other(Box::new(action)))
 }

@@ -14,7 +14,7 @@ use git::{ActionRepository, CloneUrl};
 
 use crate::disk::directories::AttemptDirectory;
 use crate::inputs::job::JobInputs;
-use crate::node::options::Published;
+use crate::node::options::PublishedActions;
 use crate::node::services::NodeServices;
 use crate::nodejs::Libc;
 
@@ -86,7 +86,7 @@ impl ActionNeeds {
 /// Gets actions and runtimes for one attempt, also while its container runs.
 pub(crate) struct ActionProvider {
     pub(crate) node: Arc<NodeServices>,
-    pub(crate) published: Published,
+    pub(crate) published: PublishedActions,
     pub(crate) directories: AttemptDirectory,
     /// Where the job sees its workspace.
     pub(crate) workspace: String,
@@ -102,7 +102,7 @@ impl ActionProvider {
         let mut env = spec.env.iter().chain(spec.steps.iter().flat_map(|step| &step.env));
         Self {
             node: Arc::clone(node),
-            published: node.published.get_or_init(Published::disabled).clone(),
+            published: node.published.get_or_init(PublishedActions::disabled).clone(),
             directories: directories.clone(),
             workspace: inputs.workspace.path.clone(),
             repo: inputs.repo.as_ref().map(|(_, repo)| repo.name.clone()),
@@ -178,7 +178,7 @@ impl ActionProvider {
 
     /// Makes a runtime appear without a mount of its own: for plain processes, and in a container that already runs.
     pub(crate) async fn install_runtime(&self, runtime: PathBuf, name: &str) -> Result<(), String> {
-        let (at, is_plain) = (self.directories.runtimes.join(name), self.node.executor.beside().is_none());
+        let (at, is_plain) = (self.directories.runtimes.join(name), self.node.executor.sidecars().is_none());
         let (staged, to) = (self.directories.staging.join(name), at.clone());
         let placed = blocking(move || match is_plain {
             true => symlink(runtime, to),
@@ -190,7 +190,7 @@ impl ActionProvider {
     }
 
     pub(crate) async fn detect_libc(&self) -> Result<Libc, containers::Error> {
-        let Some(sidecars) = self.node.executor.beside() else { return Ok(Libc::Glibc) };
+        let Some(sidecars) = self.node.executor.sidecars() else { return Ok(Libc::Glibc) };
         let musl = format!("/lib/ld-musl-{}.so.1", std::env::consts::ARCH);
         let has = |path| sidecars.image_has(&self.image, path);
         // An image with glibc may also have musl installed, and the other way round.
@@ -200,7 +200,7 @@ impl ActionProvider {
 }
 
 pub(crate) fn fetch_error(source: &ActionSource, why: impl std::fmt::Display) -> String {
-    format!("cannot fetch the action {}: {why}", source.place())
+    format!("cannot fetch the action {}: {why}", source.reference())
 }
 
 /// Copies a tree that no job can change, with hard links where the file system allows them. Blocking.

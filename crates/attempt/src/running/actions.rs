@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use containers::Mount;
-use containers::beside::Volume;
+use containers::sidecar::Volume;
 use domain::Outcome;
 use expansion::contexts::TOOL_CACHE;
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ pub(super) async fn tool_cache(
         .inputs
         .tool_cache_repo
         .filter(|_| !is_taken && !ActionNeeds::from_steps(&running.inputs.spec.steps).node.is_empty());
-    let Some((repo, sidecars)) = repo.zip(running.node.executor.beside()) else { return Ok(None) };
+    let Some((repo, sidecars)) = repo.zip(running.node.executor.sidecars()) else { return Ok(None) };
     let id = running.retry_executor(|| image.with_repull(|| sidecars.image_id(image.name))).await?;
     Ok(Some(Volume::for_tools(repo, running.task.slot, &id, TOOL_CACHE)))
 }
@@ -60,8 +60,8 @@ pub(super) async fn fetch(
         };
         retry_fetch(extract).await?;
     }
-    let (has_mounts, mut lines) = (running.node.executor.beside().is_some(), Vec::new());
-    mounts.extend(has_mounts.then(|| Mount::readable(runtimes.clone(), RUNTIMES_MOUNT)));
+    let (has_mounts, mut lines) = (running.node.executor.sidecars().is_some(), Vec::new());
+    mounts.extend(has_mounts.then(|| Mount::read_only(runtimes.clone(), RUNTIMES_MOUNT)));
     for version in needed.node {
         let libc = running.retry_executor(|| image.with_repull(|| provider.detect_libc())).await?;
         let (runtime, why_old) =
@@ -74,7 +74,7 @@ pub(super) async fn fetch(
         let name = format!("node{version}");
         if has_mounts {
             create_directory(&runtimes.join(&name)).await.map_err(lost)?;
-            mounts.push(Mount::readable(runtime, format!("{RUNTIMES_MOUNT}/{name}")));
+            mounts.push(Mount::read_only(runtime, format!("{RUNTIMES_MOUNT}/{name}")));
         } else {
             provider.install_runtime(runtime, &name).await.map_err(lost)?;
         }

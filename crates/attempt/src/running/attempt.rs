@@ -141,7 +141,7 @@ impl RunningAttempt {
     pub(super) fn git_objects_mount(&self) -> Option<Mount> {
         self.inputs
             .visible_mirror()
-            .map(|repo| Mount::readable(self.node.mirrors.dir(repo).join("objects"), GIT_OBJECTS_MOUNT))
+            .map(|repo| Mount::read_only(self.node.mirrors.dir(repo).join("objects"), GIT_OBJECTS_MOUNT))
     }
 
     /// The job's time limit. The preparation before its first step may take as long, in total.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use containers::beside::Standing;
-use containers::{BesideSpec, ContainerId, Mount, Part};
+use containers::sidecar::ServiceHealth;
+use containers::{ContainerId, ContainerRole, Mount, SidecarSpec};
 use domain::Outcome;
 use tokio::time::Instant;
 
@@ -25,7 +25,7 @@ pub(super) async fn start(
     };
     let node = Arc::clone(&running.node);
     let failed = |why: &str| StartError::Ended(Outcome::Failed, why.to_owned());
-    let sidecars = node.executor.beside();
+    let sidecars = node.executor.sidecars();
     let sidecars = sidecars
         .ok_or_else(|| failed("this node runs jobs as plain processes, so it cannot run Docker engines"))?;
     let image = &node.options.engine_image;
@@ -37,10 +37,10 @@ pub(super) async fn start(
     let workspace = running.inputs.workspace.all_mounts(&running.directories);
     let socket = Mount::writable(running.directories.engine.clone(), SOCKET_DIRECTORY);
     let parent = Mount::writable(running.directories.workspace_parent.clone(), WORKSPACE_PARENT_MOUNT);
-    let spec = BesideSpec {
+    let spec = SidecarSpec {
         attempt: running.task.attempt,
         fence: running.task.fence,
-        part: Part::Engine,
+        part: ContainerRole::Engine,
         image: image.clone(),
         permit: running.directories.permit.clone(),
         // The engine mounts directories of the job at the paths that the job knows.
@@ -70,11 +70,12 @@ pub(super) async fn start(
 /// Adds to the log why the job's own engine is gone, if it is: the steps have only seen failed connections.
 pub(super) async fn log_early_exit(running: &mut RunningAttempt) {
     let node = Arc::clone(&running.node);
-    let Some(sidecars) = node.executor.beside().filter(|_| running.inputs.containers.engine.is_some()) else {
+    let Some(sidecars) = node.executor.sidecars().filter(|_| running.inputs.containers.engine.is_some())
+    else {
         return;
     };
-    let id = sidecars.called(running.task.attempt, &Part::Engine, running.task.slot).id;
-    if let Ok(Standing::Ended(exit)) = sidecars.standing(&ContainerId(id)).await {
+    let id = sidecars.names(running.task.attempt, &ContainerRole::Engine, running.task.slot).id;
+    if let Ok(ServiceHealth::Ended(exit)) = sidecars.service_health(&ContainerId(id)).await {
         let memory = if exit.oom_killed { " (out of memory)" } else { "" };
         running
             .log

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::Backoff;
-use containers::{ContainerId, Error, Exit, Part};
+use containers::{ContainerId, ContainerRole, Error, Exit};
 use domain::Outcome;
 use expansion::clock;
 use expansion::traced::spawn_blocking;
@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
-use workflow::steps::{Image, Order, What};
+use workflow::steps::{Image, StepOrder, StepWork};
 
 use super::attempt::{RunningAttempt, container_lease};
 use super::lookups::{self, LookupTask};
@@ -260,7 +260,7 @@ fn request_cancel(running: &RunningAttempt) -> Instant {
     Instant::now() + allowed
 }
 
-fn start_node_step(running: &RunningAttempt, order: Order, state: &mut FollowState) {
+fn start_node_step(running: &RunningAttempt, order: StepOrder, state: &mut FollowState) {
     let (node, task, inputs) = (Arc::clone(&running.node), &running.task, &running.inputs);
     let (attempt, fence, event) = (task.attempt, task.fence, Arc::clone(&inputs.event));
     let (repo, directories) = (inputs.repo.clone(), running.directories.clone());
@@ -271,7 +271,7 @@ fn start_node_step(running: &RunningAttempt, order: Order, state: &mut FollowSta
         (inputs.workspace.clone(), inputs.size, inputs.containers.extras.cpu_weight_millis);
     let output = OutputSender(state.output.0.clone());
     let credentials = match &order.what {
-        What::Docker { image: Image::Name(image), .. } => {
+        StepWork::Docker { image: Image::Name(image), .. } => {
             inputs.credentials_for(container_step::image_name(image))
         }
         _ => None,
@@ -279,7 +279,9 @@ fn start_node_step(running: &RunningAttempt, order: Order, state: &mut FollowSta
     state.node_steps.start(order.number, |write_guard| async move {
         let (number, what) = (order.number, order.what);
         let env = match &what {
-            What::Native { env, .. } | What::Docker { env, .. } | What::Run { env, .. } => env.clone(),
+            StepWork::Native { env, .. } | StepWork::Docker { env, .. } | StepWork::Run { env, .. } => {
+                env.clone()
+            }
         };
         let context = StepContext {
             node,
@@ -303,18 +305,18 @@ fn start_node_step(running: &RunningAttempt, order: Order, state: &mut FollowSta
             write_guard,
         };
         match what {
-            What::Native { what, version, with, post: None, .. } => {
+            StepWork::Native { what, version, with, post: None, .. } => {
                 builtin::run(&context, what, version, &with).await.map(NodeStepOutput::Native)
             }
-            What::Native { what, with, post: Some(state), .. } => {
+            StepWork::Native { what, with, post: Some(state), .. } => {
                 builtin::post(&context, what, &with, &state).await.map(NodeStepOutput::Native)
             }
-            What::Docker { image, entrypoint, args, with, .. } => {
+            StepWork::Docker { image, entrypoint, args, with, .. } => {
                 container_step::run(&context, image, credentials, entrypoint, args, &with)
                     .await
                     .map(NodeStepOutput::Docker)
             }
-            What::Run { .. } => Err("the node cannot run this kind of step".to_owned()),
+            StepWork::Run { .. } => Err("the node cannot run this kind of step".to_owned()),
         }
     });
 }
@@ -338,7 +340,7 @@ async fn finish_node_step(
     if let (true, Ok(step)) = (container, u16::try_from(order)) {
         let (node, attempt, fence) = (Arc::clone(&running.node), running.task.attempt, running.task.fence);
         state.node_steps.spawn_cleanup(async move {
-            let removed = node.try_remove_containers(attempt, fence, |part| *part == Part::Step(step)).await;
+            let removed = node.try_remove_containers(attempt, fence, |part| *part == ContainerRole::Step(step)).await;
             if let Err(error) = removed {
                 tracing::warn!(%attempt, %error, "cannot remove the container of a step yet; it will be removed with its attempt");
             }

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
-use workflow::steps::Found;
+use workflow::steps::ActionLookup;
 
 use super::attempt::RunningAttempt;
 use crate::disk::hashes;
@@ -57,7 +57,10 @@ pub(super) fn start(running: &RunningAttempt, lookups: &mut LookupTask, lookup: 
             );
             let task = async move {
                 let found = AssertUnwindSafe(lookup::resolve_action(provider, wanted)).catch_unwind().await;
-                JournalEntry::Action(step, found.unwrap_or_else(|_| Found::Unusable(PANICKED.to_owned())))
+                JournalEntry::Action(
+                    step,
+                    found.unwrap_or_else(|_| ActionLookup::Unusable(PANICKED.to_owned())),
+                )
             };
             lookups.0.spawn(task.in_current_span());
         }

@@ -15,7 +15,7 @@ mod start;
 use std::sync::Arc;
 
 use containers::Error;
-use domain::{Annotation, JobId, Level, Outcome, limits};
+use domain::{Annotation, AnnotationLevel, JobId, Outcome, limits};
 use expansion::contexts;
 use expansion::traced::blocking;
 use faults::Point;
@@ -150,6 +150,14 @@ fn annotate(all: &mut Vec<Annotation>, message: String) {
     let bytes: usize = all.iter().map(|one| one.message.len() + one.title.len() + one.file.len()).sum();
     if all.len() < limits::MAX_ANNOTATIONS && bytes + message.len() <= limits::MAX_ANNOTATION_BYTES {
         let (title, file) = Default::default();
-        all.push(Annotation { level: Level::Warning, message, title, file, line: 0, column: 0, step: 0 });
+        all.push(Annotation {
+            level: AnnotationLevel::Warning,
+            message,
+            title,
+            file,
+            line: 0,
+            column: 0,
+            step: 0,
+        });
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use domain::{Artifact, Outcome};
 use expansion::traced::blocking;
 use storage::artifacts::named::SUMMARY;
-use storage::artifacts::{Selection, View};
+use storage::artifacts::{JobFileSystem, Selection};
 
 use super::attempt::RunningAttempt;
 use crate::builtin::artifacts::{self, Upload, UploadError};
@@ -62,7 +62,8 @@ async fn store_artifacts(running: &mut RunningAttempt) -> Result<Vec<Artifact>, 
         Arc::clone(&running.inputs.spec),
     );
     let limits = running.node.artifact_limits();
-    let select = move || Selection::of_patterns(View::open(layout, None)?, &spec.artifacts, limits);
+    let select =
+        move || Selection::from_patterns(JobFileSystem::open(layout, None)?, &spec.artifacts, limits);
     let (warnings, contents) = upload.store(select.clone()).await?;
     for warning in warnings {
         let line = running.log.masked(&format!("warning: artifacts: {warning}"));

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::{Backoff, duration};
-use containers::beside::Standing;
-use containers::{Beside, BesideSpec, ContainerId, Error, Part, options};
+use containers::sidecar::ServiceHealth;
+use containers::{ContainerId, ContainerRole, Error, SidecarExecutor, SidecarSpec, options};
 use domain::{Container, Outcome};
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
     let node = Arc::clone(&running.node);
     let failed = |why: String| StartError::Ended(Outcome::Failed, why);
     let none = "this node runs jobs as plain processes, so it cannot run services";
-    let sidecars = node.executor.beside().ok_or_else(|| failed(none.to_owned()))?;
+    let sidecars = node.executor.sidecars().ok_or_else(|| failed(none.to_owned()))?;
     let mut started = Vec::new();
     for service in running.inputs.containers.services.clone() {
         let (image, credentials) = (&service.container.image, credentials(&service.container));
@@ -44,7 +44,7 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
         let pulled = running.retry_executor(|| source.pull());
         running.with_deadline(deadline, &doing, pulled).await?;
         let spec = container_spec(running, &service).map_err(failed)?;
-        let start = || sidecars.start_beside(spec.clone(), false);
+        let start = || sidecars.start_sidecar(spec.clone(), false);
         let (id, _) = running.retry_executor(|| source.with_repull(start)).await?;
         running.log.write_message(0, &format!("service {}: started {image}", service.name)).await;
         started.push((service.name, id));
@@ -81,7 +81,7 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
 /// Tells the init which services must be reachable at `localhost`, before the job's container starts.
 async fn forward_ports(
     running: &mut RunningAttempt,
-    sidecars: &dyn Beside,
+    sidecars: &dyn SidecarExecutor,
     started: &[(String, ContainerId)],
 ) -> Result<(), StartError> {
     let mut forwards = String::new();
@@ -92,17 +92,19 @@ async fn forward_ports(
         let Some(address) = running.retry_executor(|| sidecars.address(id)).await? else { continue };
         for (port, at) in &service.ports {
             if port.udp {
-                let output =
-                    format!("service {name}: UDP is not forwarded to localhost; use {name}:{}", port.own);
+                let output = format!(
+                    "service {name}: UDP is not forwarded to localhost; use {name}:{}",
+                    port.container
+                );
                 running.log.write_message(0, &output).await;
                 continue;
             }
-            forwards += &format!("{at} {}\n", SocketAddr::new(address, port.own));
+            forwards += &format!("{at} {}\n", SocketAddr::new(address, port.container));
             running
                 .log
                 .write_message(
                     0,
-                    &format!("service {name}: port {} is reachable at localhost:{at}", port.own),
+                    &format!("service {name}: port {} is reachable at localhost:{at}", port.container),
                 )
                 .await;
         }
@@ -113,16 +115,16 @@ async fn forward_ports(
     })
 }
 
-fn container_spec(running: &RunningAttempt, service: &ServiceContainer) -> Result<BesideSpec, String> {
+fn container_spec(running: &RunningAttempt, service: &ServiceContainer) -> Result<SidecarSpec, String> {
     let Container { image, env, entrypoint, command, .. } = &service.container;
     let output = |text: &str| match text {
         "" => Ok(None),
         text => options::split(text).map(Some).map_err(|e| format!("services.{}: {e}", service.name)),
     };
-    Ok(BesideSpec {
+    Ok(SidecarSpec {
         attempt: running.task.attempt,
         fence: running.task.fence,
-        part: Part::Service(service.name.clone()),
+        part: ContainerRole::Service(service.name.clone()),
         image: image.clone(),
         permit: running.directories.permit.clone(),
         mounts: service.folders.iter().map(|folder| folder.mount(&running.directories)).collect(),
@@ -147,20 +149,20 @@ struct ServiceFailure {
 }
 
 async fn wait_until_healthy(
-    sidecars: &dyn Beside,
+    sidecars: &dyn SidecarExecutor,
     name: &str,
     id: &ContainerId,
 ) -> Result<(), ServiceFailure> {
     let mut pause = HEALTH_BACKOFF.first;
     let why = loop {
-        match sidecars.standing(id).await {
-            Ok(Standing::Well) => return Ok(()),
-            Ok(Standing::Unwell(output)) => break format!("service {name} is unhealthy: {output}"),
-            Ok(Standing::Ended(exit)) => {
+        match sidecars.service_health(id).await {
+            Ok(ServiceHealth::Healthy) => return Ok(()),
+            Ok(ServiceHealth::Unhealthy(output)) => break format!("service {name} is unhealthy: {output}"),
+            Ok(ServiceHealth::Ended(exit)) => {
                 let memory = if exit.oom_killed { " (out of memory)" } else { "" };
                 break format!("service {name} ended with code {}{memory} before the job started", exit.code);
             }
-            Ok(Standing::Starting) => {}
+            Ok(ServiceHealth::Starting) => {}
             Err(Error::Gone(_)) => {
                 let why = format!("container of service {name} was removed by someone else");
                 return Err(ServiceFailure { outcome: Outcome::Lost, why, output: Vec::new() });
@@ -174,7 +176,7 @@ async fn wait_until_healthy(
 }
 
 async fn failure_with_output(
-    sidecars: &dyn Beside,
+    sidecars: &dyn SidecarExecutor,
     id: &ContainerId,
     outcome: Outcome,
     why: String,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use containers::{ContainerId, ContainerSpec, Found, FoundState};
+use containers::{ContainerId, ContainerSpec, ListedContainer, ListedState};
 use domain::Outcome;
 use expansion::traced::blocking;
 use faults::Point;
@@ -20,7 +20,7 @@ use crate::node::toolkit;
 pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(ContainerId, bool), StartError> {
     if running.task.adopted {
         match find_adopted_container(running).await {
-            Some(found) if found.state == FoundState::Created => {
+            Some(found) if found.state == ListedState::Created => {
                 running.node.remove_containers(running.task.attempt, running.task.fence).await;
                 // The container may have started just before its removal. Its first step must not run twice in one
                 // attempt.
@@ -28,7 +28,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
                     return Err(StartError::ContainerGone);
                 }
             }
-            Some(found) => return Ok((found.id, found.state == FoundState::Paused)),
+            Some(found) => return Ok((found.id, found.state == ListedState::Paused)),
             None if running.directories.init_has_started() => return Err(StartError::ContainerGone),
             None => {}
         }
@@ -86,7 +86,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
 /// Finds the container of an adopted attempt. Retries until the executor answers: until then a container
 /// may be running, so the attempt must not be reported as ended. Meanwhile the init obeys a cancel or
 /// kill.
-async fn find_adopted_container(running: &RunningAttempt) -> Option<Found> {
+async fn find_adopted_container(running: &RunningAttempt) -> Option<ListedContainer> {
     let (attempt, fence) = (running.task.attempt, running.task.fence);
     let (mut cancelled, mut killed) = (false, false);
     loop {

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use storage::logs::Event;
 use workflow::expression::{Environment, Status, Value};
 use workflow::steps::{
-    Answer, Course, End, Found, Given, Mode, Next, Note, Order, Over, Post, Wanted, What, Written,
+    ActionLookup, ActionRequest, BuiltInResult, EnvironmentFiles, JobResult, Mode, NextAction, OrderResult,
+    PostState, SequencerInput, StepNotice, StepOrder, StepSequencer, StepWork,
 };
 
 use super::results::{BuiltinOutput, ContainerStepOutput};
@@ -43,7 +44,7 @@ pub(crate) enum JournalEntry {
     /// Total time for which the job was paused, in milliseconds. Written just before it resumes.
     Paused(u64),
     /// The action that was resolved for this step. Written since release 0.3.
-    Action(Vec<usize>, Found),
+    Action(Vec<usize>, ActionLookup),
 }
 
 /// What the sequencer must know to continue.
@@ -51,7 +52,7 @@ pub(crate) enum JournalEntry {
 pub(crate) enum Lookup {
     /// The result of `hashFiles` for these patterns.
     Hash(Vec<String>),
-    Action(Wanted),
+    Action(ActionRequest),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -76,14 +77,14 @@ pub(crate) struct StepDriver {
     /// Progress to report to the cluster.
     pub(crate) progress: AttemptProgress,
     /// How the job ended. None until all steps are done.
-    pub(crate) end: Option<End>,
+    pub(crate) end: Option<JobResult>,
     pub(crate) summaries: Vec<(u16, Vec<u8>)>,
     /// Loose files that actions have uploaded. Packed artifacts are in the replicated state.
     pub(crate) uploaded: Vec<Artifact>,
-    sequencer: Course,
+    sequencer: StepSequencer,
     limit_ms: u64,
     /// The current order.
-    order: Option<Order>,
+    order: Option<StepOrder>,
     /// Whether the init has started the current order.
     started: bool,
     /// The result of the current order, if the node ran it.
@@ -109,7 +110,7 @@ pub(crate) struct StepDriver {
 
 impl StepDriver {
     /// State of a job that has not started.
-    pub(crate) fn new(inputs: Given) -> Self {
+    pub(crate) fn new(inputs: SequencerInput) -> Self {
         let steps = vec![NOT_STARTED; inputs.spec.steps.len()];
         let limit_ms = u64::from(inputs.spec.timeout_seconds) * 1000;
         Self {
@@ -117,7 +118,7 @@ impl StepDriver {
             end: None,
             summaries: Vec::new(),
             uploaded: Vec::new(),
-            sequencer: Course::new(inputs),
+            sequencer: StepSequencer::new(inputs),
             limit_ms,
             order: None,
             started: false,
@@ -150,18 +151,18 @@ impl StepDriver {
 
     pub(crate) fn apply_event(&mut self, event: Event) {
         match event {
-            Event::Heard(command) => self.sequencer.hear(command),
-            Event::Noted(bytes) => match JournalEntry::decode(&bytes) {
+            Event::Command(command) => self.sequencer.apply_command(command),
+            Event::NodeData(bytes) => match JournalEntry::decode(&bytes) {
                 Some(JournalEntry::NodeStep(number, output)) => self.node_result = Some((number, output)),
                 Some(JournalEntry::Paused(ms)) => self.paused_ms = ms,
                 Some(JournalEntry::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
-                Some(JournalEntry::Action(step, found)) => self.sequencer.read(step, found),
+                Some(JournalEntry::Action(step, found)) => self.sequencer.provide_action(step, found),
                 None => {
                     let why = "the journal was written by a later release of this node and cannot be read";
                     self.mismatch.get_or_insert_with(|| why.to_owned());
                 }
             },
-            Event::Told(frame) => self.apply_frame(frame),
+            Event::InitFrame(frame) => self.apply_frame(frame),
         }
     }
 
@@ -170,7 +171,7 @@ impl StepDriver {
         self.joined = joined.map(|order| (order.step, Timestamp(frame.at_ms)));
         self.last_frame_at =
             Timestamp(frame.at_ms.max(if joined.is_some() { self.last_frame_at.0 } else { 0 }));
-        self.sequencer.at(self.last_frame_at.0.saturating_sub(self.paused_ms));
+        self.sequencer.set_time(self.last_frame_at.0.saturating_sub(self.paused_ms));
         match frame.kind {
             FrameKind::Stdout(_) | FrameKind::Stderr(_) => {}
             FrameKind::OrderStarted { order } => {
@@ -201,7 +202,7 @@ impl StepDriver {
                 self.init_will_exit = open.last && outcome != wire::Outcome::Skipped;
                 let over = self.order_result(&open, exit_code, signal, outcome_from_wire(outcome), bad_files);
                 self.started = false;
-                self.sequencer.over(order, over);
+                self.sequencer.complete_order(order, over);
             }
         }
     }
@@ -224,22 +225,22 @@ impl StepDriver {
 
     fn order_result(
         &mut self,
-        order: &Order,
+        order: &StepOrder,
         exit_code: Option<i32>,
         signal: Option<i32>,
         mut outcome: Outcome,
         mut bad_files: u8,
-    ) -> Over {
+    ) -> OrderResult {
         let mut written = std::mem::take(&mut self.command_files);
-        let mut answer = Answer::default();
-        if !matches!(order.what, What::Run { .. }) {
+        let mut answer = BuiltInResult::default();
+        if !matches!(order.what, StepWork::Run { .. }) {
             // The job's own report about a step that the node ran does not count.
             (written, bad_files) = Default::default();
             let answered = self.node_result.take().filter(|(number, _)| *number == order.number);
             match answered.map(|(_, output)| output) {
                 Some(Ok(NodeStepOutput::Native(done))) => {
                     answer.outputs = done.outputs.into_iter().collect();
-                    answer.post = done.post.map(|p| Post { on_success: p.on_success, state: p.state });
+                    answer.post = done.post.map(|p| PostState { on_success: p.on_success, state: p.state });
                     // An artifact replaces an earlier one of the same name as a whole.
                     let replaced = |old: &Artifact| done.artifacts.iter().any(|new| new.name == old.name);
                     self.uploaded.retain(|old| !replaced(old));
@@ -254,22 +255,22 @@ impl StepDriver {
         let bad = wire::FILES.iter().enumerate().filter(|(at, _)| bad_files & (1 << at) != 0);
         let bad = bad.map(|(_, (_, variable))| *variable).collect();
         let [output, env, path, summary, state] = written;
-        Over {
+        OrderResult {
             exit_code,
             signal,
             outcome,
-            written: Written { output, env, path, summary, state, bad },
+            written: EnvironmentFiles { output, env, path, summary, state, unreadable: bad },
             answer,
         }
     }
 
     /// Determines the next order. Returns notes about steps for the log.
-    pub(crate) fn advance(&mut self) -> Vec<(Timestamp, Note)> {
+    pub(crate) fn advance(&mut self) -> Vec<(Timestamp, StepNotice)> {
         if self.order.is_none() && self.end.is_none() {
             match self.next() {
-                None | Some(Next::Wait | Next::Read(_)) => {}
-                Some(Next::Order(order)) => (self.order, self.started) = (Some(order), false),
-                Some(Next::Done(mut end)) => {
+                None | Some(NextAction::Wait | NextAction::Read(_)) => {}
+                Some(NextAction::Order(order)) => (self.order, self.started) = (Some(order), false),
+                Some(NextAction::Done(mut end)) => {
                     end.reason = end.reason.chars().take(MAX_REASON_CHARS).collect();
                     self.end = Some(end);
                 }
@@ -279,9 +280,11 @@ impl StepDriver {
         notes.into_iter().map(|note| (self.time_of(&note), self.apply_note(note))).collect()
     }
 
-    fn time_of(&self, note: &Note) -> Timestamp {
+    fn time_of(&self, note: &StepNotice) -> Timestamp {
         match (note, self.joined) {
-            (Note::Started { step } | Note::Finished { step, .. }, Some((joined, at))) if *step == joined => {
+            (StepNotice::Started { step } | StepNotice::Finished { step, .. }, Some((joined, at)))
+                if *step == joined =>
+            {
                 at
             }
             _ => self.last_frame_at,
@@ -289,7 +292,7 @@ impl StepDriver {
     }
 
     /// The next order, or None while a `hashFiles` result is missing.
-    fn next(&mut self) -> Option<Next> {
+    fn next(&mut self) -> Option<NextAction> {
         let files = KnownHashes { known: &self.hashes, pending_lookup: RefCell::default() };
         // Work on a copy, because a missing result means that nothing has happened yet.
         let mut sequencer = self.sequencer.clone();
@@ -301,42 +304,42 @@ impl StepDriver {
         self.sequencer = sequencer;
         match &next {
             // The step's condition is evaluated again with the answer.
-            Next::Read(wanted) => self.pending_lookup = Some(Lookup::Action(wanted.clone())),
+            NextAction::Read(wanted) => self.pending_lookup = Some(Lookup::Action(wanted.clone())),
             _ => self.hashes.clear(),
         }
         Some(next)
     }
 
     /// Applies a note to the steps' results. Returns the note, or a message in its place.
-    fn apply_note(&mut self, note: Note) -> Note {
+    fn apply_note(&mut self, note: StepNotice) -> StepNotice {
         let at = self.time_of(&note);
         match &note {
-            Note::Said { .. } | Note::Script { .. } => {}
-            Note::Named { step, name } => {
+            StepNotice::Message { .. } | StepNotice::Script { .. } => {}
+            StepNotice::Named { step, name } => {
                 if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
                     result.name =
                         name.lines().next().unwrap_or_default().chars().take(MAX_NAME_CHARS).collect();
                 }
             }
-            Note::Started { step } | Note::Detached { step } => {
+            StepNotice::Started { step } | StepNotice::Detached { step } => {
                 if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
                     result.started_at = at;
                 }
             }
-            Note::Finished { step, exit_code, signal, outcome } => {
+            StepNotice::Finished { step, exit_code, signal, outcome } => {
                 if let Some(result) = self.progress.steps.get_mut(usize::from(*step)) {
                     (result.exit_code, result.signal) = (*exit_code, *signal);
                     (result.outcome, result.finished_at) = (Some(*outcome), at);
                 }
             }
-            Note::Summary { step, text } => {
+            StepNotice::Summary { step, text } => {
                 let bytes: usize = self.summaries.iter().map(|(_, text)| text.len()).sum();
                 if bytes + text.len() > MAX_SUMMARY_BYTES {
                     let words = format!(
                         "its summary is dropped: the summaries of the job exceed {} MiB in total",
                         MAX_SUMMARY_BYTES >> 20
                     );
-                    return Note::Said { step: *step, words };
+                    return StepNotice::Message { step: *step, words };
                 }
                 match self.summaries.iter_mut().find(|(of, _)| of == step) {
                     Some((_, before)) => before.extend(text),
@@ -377,9 +380,9 @@ impl StepDriver {
     }
 
     /// The current order, if the node must run it itself.
-    pub(crate) fn node_order(&self) -> Option<&Order> {
+    pub(crate) fn node_order(&self) -> Option<&StepOrder> {
         let order = self.order.as_ref().filter(|_| self.started)?;
-        (!matches!(order.what, What::Run { .. })).then_some(order)
+        (!matches!(order.what, StepWork::Run { .. })).then_some(order)
     }
 
     /// The result of that order, once it is known.
@@ -431,10 +434,10 @@ impl Environment for KnownHashes<'_> {
     }
 }
 
-fn to_wire(order: &Order, files: bool) -> wire::Order {
+fn to_wire(order: &StepOrder, files: bool) -> wire::Order {
     let work = match (&order.what, order.mode) {
         (_, Mode::Join { detached, cancel }) => wire::Work::Join { detached, cancel },
-        (What::Run { argv, script, cwd, env, path }, mode) => {
+        (StepWork::Run { argv, script, cwd, env, path }, mode) => {
             let run = wire::Run {
                 argv: argv.clone(),
                 script: script.clone().into_bytes(),
@@ -446,7 +449,7 @@ fn to_wire(order: &Order, files: bool) -> wire::Order {
             };
             if mode == Mode::Detach { wire::Work::Detach(run) } else { wire::Work::Run(run) }
         }
-        (What::Native { .. } | What::Docker { .. }, _) => wire::Work::Host,
+        (StepWork::Native { .. } | StepWork::Docker { .. }, _) => wire::Work::Host,
     };
     wire::Order { step: order.step, stopping: order.stopping, timeout_ms: order.timeout_ms, work }
 }

@@ -7,9 +7,9 @@ use domain::{Annotation, AttemptId, Outcome, StepResult, Timestamp};
 use expansion::clock;
 use expansion::traced::spawn_blocking;
 use init::wire;
-use storage::logs::{Content, Error, Event, Listening, LogStore, SpoolCopier, Stream};
+use storage::logs::{Content, Error, Event, FilterSettings, LogStore, SpoolCopier, Stream};
 use tokio::sync::watch;
-use workflow::steps::Note;
+use workflow::steps::StepNotice;
 
 use super::driver::{JournalEntry, StepDriver};
 use crate::work::AttemptProgress;
@@ -56,9 +56,9 @@ impl PumpState {
             // These events alone cannot change what comes next: a part of a file, a command, or stored data
             // that the driver did not ask for.
             let may_advance = match &event {
-                Event::Told(frame) => !matches!(frame.kind, wire::FrameKind::File { .. }),
-                Event::Noted(_) => self.driver.pending_lookup().is_some(),
-                Event::Heard(_) => false,
+                Event::InitFrame(frame) => !matches!(frame.kind, wire::FrameKind::File { .. }),
+                Event::NodeData(_) => self.driver.pending_lookup().is_some(),
+                Event::Command(_) => false,
             };
             self.driver.apply_event(event);
             if may_advance {
@@ -71,7 +71,7 @@ impl PumpState {
     fn advance(&mut self) -> Result<(), Error> {
         let notes = self.driver.advance();
         for (_, note) in &notes {
-            if let Note::Named { step, name } = note
+            if let StepNotice::Named { step, name } = note
                 && self.copier.masked(name) != *name
             {
                 self.driver.clear_name(*step);
@@ -80,23 +80,25 @@ impl PumpState {
         let (mut message, mut last_step) = (String::new(), 0);
         for (at, note) in notes {
             let (step, content) = match note {
-                Note::Summary { .. } | Note::Named { .. } | Note::Detached { .. } => continue,
-                Note::Script { step, text } => {
+                StepNotice::Summary { .. } | StepNotice::Named { .. } | StepNotice::Detached { .. } => {
+                    continue;
+                }
+                StepNotice::Script { step, text } => {
                     if !self.is_replaying {
                         // Masked before it is indented, because a secret may span lines.
                         let lines = self.copier.masked(text.trim_end());
                         let shown: String = lines.lines().flat_map(|line| ["  $ ", line, "\n"]).collect();
-                        self.copier.say(at, step, &shown, None)?;
+                        self.copier.write_message(at, step, &shown, None)?;
                     }
                     continue;
                 }
-                Note::Said { step, words: more } => {
+                StepNotice::Message { step, words: more } => {
                     message.extend(["troupe: ", &more, "\n"]);
                     last_step = step;
                     (step, None)
                 }
-                Note::Started { step } => (step, Some(Content::StepStarted)),
-                Note::Finished { step, exit_code, signal, outcome } => {
+                StepNotice::Started { step } => (step, Some(Content::StepStarted)),
+                StepNotice::Finished { step, exit_code, signal, outcome } => {
                     (step, Some(Content::StepFinished { exit_code, signal, outcome }))
                 }
             };
@@ -104,13 +106,13 @@ impl PumpState {
             // message too.
             let Some(content) = content else { continue };
             if self.logged_notes == self.copier.notes() {
-                self.copier.say(at, step, &message, Some(content))?;
+                self.copier.write_message(at, step, &message, Some(content))?;
             }
             self.logged_notes += 1;
             message.clear();
         }
         if !message.is_empty() && !self.is_replaying {
-            self.copier.say(clock::now(), last_step, &message, None)?;
+            self.copier.write_message(clock::now(), last_step, &message, None)?;
         }
         Ok(())
     }
@@ -133,7 +135,7 @@ impl LogPump {
         spool: &Path,
         driver: StepDriver,
         events: usize,
-        listening: Option<Listening>,
+        listening: Option<FilterSettings>,
         progress: watch::Sender<AttemptProgress>,
     ) -> Result<Self, Error> {
         let (store, spool, expressions) = (logs.clone(), spool.to_owned(), listening.is_some());
@@ -210,8 +212,8 @@ impl LogPump {
     pub(crate) async fn record(&mut self, entry: JournalEntry) -> Result<(), Error> {
         self.with_state(move |state| {
             let bytes = entry.encode();
-            state.copier.keep(bytes.clone())?;
-            state.apply_events(vec![Event::Noted(bytes)])
+            state.copier.record_node_data(bytes.clone())?;
+            state.apply_events(vec![Event::NodeData(bytes)])
         })
         .await
     }
@@ -220,7 +222,7 @@ impl LogPump {
     pub(crate) async fn write_message(&mut self, step: u16, message: &str) {
         let line: Arc<str> = format!("troupe: {message}\n").into();
         if let Err(error) =
-            self.with_state(move |state| state.copier.say(clock::now(), step, &line, None)).await
+            self.with_state(move |state| state.copier.write_message(clock::now(), step, &line, None)).await
         {
             tracing::warn!(attempt = %self.attempt, %error, "cannot write to the log of an attempt");
         }

@@ -39,7 +39,7 @@ impl StopCause {
     /// something in the way, or this node's disk is full.
     pub(crate) fn from_order_error(number: u32, error: &std::io::Error) -> Self {
         let why = format!("cannot give its init order {number}: {error}");
-        if disk::is_to_blame(error) { Self::NodeFailure(why) } else { Self::InvalidData(why) }
+        if disk::is_disk_failure(error) { Self::NodeFailure(why) } else { Self::InvalidData(why) }
     }
 }
 
@@ -48,7 +48,8 @@ impl StopCause {
 const EXTERNAL_KILL_CODES: [i64; 3] = [128 + 9, 128 + 15, 255];
 
 /// Exit codes of an init whose permit ran out because the node did not renew it.
-const PERMIT_EXPIRED_CODES: [i64; 2] = [permit::RAN_OUT as i64, permit::TOO_LATE as i64];
+const PERMIT_EXPIRED_CODES: [i64; 2] =
+    [permit::EXPIRED_EXIT_CODE as i64, permit::EXPIRED_BEFORE_START_EXIT_CODE as i64];
 
 /// Returns the outcome and the reason. The init's report counts first, because it saw the steps. But a cancel
 /// that nobody requested means that the node or the container was ended from outside, so the job counts as

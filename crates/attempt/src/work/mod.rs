@@ -2,7 +2,7 @@
 
 mod start;
 
-use domain::{Annotation, Artifact, AttemptId, Contents, Fence, Outcome, StepResult, Timestamp};
+use domain::{Annotation, Artifact, AttemptId, Fence, NodeContents, Outcome, StepResult, Timestamp};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -105,7 +105,7 @@ pub trait Work: Send + Sync + 'static {
         Box::pin(stop.cancelled_owned())
     }
     /// The images and sources that are here. None if they cannot be listed now.
-    fn contents(&self) -> BoxFuture<'_, Option<Contents>> {
-        Box::pin(std::future::ready(Some(Contents::default())))
+    fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {
+        Box::pin(std::future::ready(Some(NodeContents::default())))
     }
 }

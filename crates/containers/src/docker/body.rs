@@ -12,9 +12,9 @@ use bollard::models::{
 };
 use domain::{NodeId, RepoId, Resources};
 
-use super::super::beside::Volume;
 use super::super::options::{ContainerOptions, Health};
-use super::super::{BesideSpec, ContainerSpec, Error, Extras, Mount, Part};
+use super::super::sidecar::Volume;
+use super::super::{ContainerExtras, ContainerRole, ContainerSpec, Error, Mount, SidecarSpec};
 use super::labels::container_labels;
 
 const CAPABILITIES: [&str; 5] = ["CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID"];
@@ -47,7 +47,7 @@ pub(super) fn job_container(
         cmd: Some(vec!["run".into()]),
         working_dir: Some("/workspace".into()),
         env: Some(variables(spec.env.iter(), &spec.extras.options)),
-        labels: Some(container_labels(spec.node, spec.attempt, spec.fence, spec.slot, &Part::Job)),
+        labels: Some(container_labels(spec.node, spec.attempt, spec.fence, spec.slot, &ContainerRole::Job)),
         host_config: Some(host(binds, spec.resources, spec.pids, &network)),
         ..Default::default()
     };
@@ -58,7 +58,7 @@ pub(super) fn job_container(
 
 /// The container of a service or a container step, which runs `argv` under the init's guard.
 pub(super) fn beside(
-    spec: BesideSpec,
+    spec: SidecarSpec,
     node: NodeId,
     init: &Path,
     network: String,
@@ -83,7 +83,7 @@ pub(super) fn beside(
         body.working_dir = spec.workdir;
     }
     let mut aliases = spec.extras.options.aliases;
-    if let Part::Service(service) = spec.part {
+    if let ContainerRole::Service(service) = spec.part {
         aliases.insert(0, service);
     }
     name(&mut body, network, aliases);
@@ -122,7 +122,7 @@ fn host(binds: Vec<String>, resources: Resources, pids: u32, network: &str) -> H
 /// Adds what a workflow file asks for, within the memory and CPU limits of the container.
 fn extend(
     body: &mut ContainerCreateBody,
-    Extras { options, volumes, devices, cpu_weight_millis }: &Extras,
+    ContainerExtras { options, volumes, devices, cpu_weight_millis }: &ContainerExtras,
     max: Resources,
     node: NodeId,
 ) -> Result<(), Error> {

@@ -42,7 +42,7 @@ async fn prepare(from: &Path, dockerfile: &str) -> Result<(BuildContext, Dockerf
     let packed = tokio::task::spawn_blocking(move || build_context::pack(&directory, &path)).await;
     let failed = |why: String| Error::Machine { action: "pack the files for a build", why };
     let parcel = packed.map_err(|error| failed(error.to_string()))?.map_err(|error| match error {
-        safe_fs::Error::TooMuch { .. } => refused(error.to_string()),
+        safe_fs::Error::LimitExceeded { .. } => refused(error.to_string()),
         safe_fs::Error::Io { .. } => failed(error.to_string()),
     })?;
     let absent = || refused(format!("{dockerfile} is missing or not a regular file"));

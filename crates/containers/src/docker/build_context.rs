@@ -96,7 +96,7 @@ fn list(root: BorrowedFd<'_>) -> Result<BTreeMap<PathBuf, EntryKind>, Error> {
         };
         bytes += entry.path.as_os_str().len() + BLOCK;
         if bytes > MAX_PATH_BYTES {
-            return Err(Error::TooMuch {
+            return Err(Error::LimitExceeded {
                 what: "the total size of the paths in bytes",
                 limit: MAX_PATH_BYTES,
             });
@@ -118,7 +118,10 @@ fn read_dockerfile(root: BorrowedFd<'_>, path: &Path) -> Result<String, Error> {
     let max = MAX_DOCKERFILE as u64 + 1;
     open(root, path)?.take(max).read_to_end(&mut text).map_err(io_error(path))?;
     if text.len() > MAX_DOCKERFILE {
-        return Err(Error::TooMuch { what: "the size of the Dockerfile in bytes", limit: MAX_DOCKERFILE });
+        return Err(Error::LimitExceeded {
+            what: "the size of the Dockerfile in bytes",
+            limit: MAX_DOCKERFILE,
+        });
     }
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
@@ -147,7 +150,7 @@ fn append(
             let size = metadata.len();
             if size > MAX_BYTES.saturating_sub(tar.get_ref().bytes) {
                 let limit = MAX_BYTES as usize;
-                return Err(Error::TooMuch { what: "the total size of the files in bytes", limit });
+                return Err(Error::LimitExceeded { what: "the total size of the files in bytes", limit });
             }
             // The content must have the size in the header, even if the file changes while it is read.
             let content = file.take(size).chain(io::repeat(0)).take(size);
@@ -254,7 +257,7 @@ mod tests {
         // It has no blocks on the disk.
         File::create(dir.path().join("huge"))?.set_len(1 << 40)?;
         let refused = pack(dir.path(), Path::new("none")).err().ok_or("it was packed")?;
-        assert!(matches!(refused, Error::TooMuch { .. }), "{refused}");
+        assert!(matches!(refused, Error::LimitExceeded { .. }), "{refused}");
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use bollard::exec::{CreateExecOptions, StartExecResults};
 use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum};
 use futures::{StreamExt, TryStreamExt};
 
-use super::super::{BesideSpec, ContainerId, Error};
+use super::super::{ContainerId, Error, SidecarSpec};
 use super::classify_error::{excerpt, request_error};
 use super::engine::Engine;
 
@@ -62,7 +62,7 @@ impl Engine {
     /// Starts the engine and waits until it answers.
     pub(super) async fn start_job_engine(
         &self,
-        mut spec: BesideSpec,
+        mut spec: SidecarSpec,
         socket: &str,
     ) -> Result<ContainerId, Error> {
         // systemd-resolved lists its own loopback address in the first file, and the real servers in the second.

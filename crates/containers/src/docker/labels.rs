@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum};
 use domain::{AttemptId, Fence, NodeId};
 
-use crate::{ContainerId, Found, FoundState, Part};
+use crate::{ContainerId, ContainerRole, ListedContainer, ListedState};
 
 pub(super) const NODE: &str = "troupe.node";
 pub(super) const ATTEMPT: &str = "troupe.attempt";
@@ -20,7 +20,7 @@ pub(super) fn container_labels(
     attempt: AttemptId,
     fence: Fence,
     slot: u16,
-    part: &Part,
+    part: &ContainerRole,
 ) -> HashMap<String, String> {
     let labels = [
         (NODE, node.to_string()),
@@ -33,19 +33,19 @@ pub(super) fn container_labels(
 }
 
 /// Reads a container's labels. Labels of the first release never change; new facts get new labels.
-pub(super) fn parse_container(container: ContainerSummary) -> Option<Found> {
+pub(super) fn parse_container(container: ContainerSummary) -> Option<ListedContainer> {
     let labels = container.labels?;
     let attempt = parse_attempt(labels.get(ATTEMPT)?)?;
     let fence = Fence(labels.get(FENCE)?.parse().ok()?);
-    let part = labels.get(PART).map_or(Ok(Part::Job), |part| part.parse()).ok()?;
+    let part = labels.get(PART).map_or(Ok(ContainerRole::Job), |part| part.parse()).ok()?;
     let state = match container.state? {
-        ContainerSummaryStateEnum::CREATED => FoundState::Created,
-        ContainerSummaryStateEnum::PAUSED => FoundState::Paused,
-        ContainerSummaryStateEnum::EXITED | ContainerSummaryStateEnum::DEAD => FoundState::Ended,
-        _ => FoundState::Running,
+        ContainerSummaryStateEnum::CREATED => ListedState::Created,
+        ContainerSummaryStateEnum::PAUSED => ListedState::Paused,
+        ContainerSummaryStateEnum::EXITED | ContainerSummaryStateEnum::DEAD => ListedState::Ended,
+        _ => ListedState::Running,
     };
     let slot = labels.get(SLOT).and_then(|slot| slot.parse().ok());
-    Some(Found { id: ContainerId(container.id?), attempt, fence, part, slot, state })
+    Some(ListedContainer { id: ContainerId(container.id?), attempt, fence, part, slot, state })
 }
 
 fn parse_attempt(text: &str) -> Option<AttemptId> {

@@ -17,11 +17,11 @@ use super::labels::parse_container;
 use super::networks::slot_network;
 use super::responses::parse_leniently;
 use super::{body, podman};
-use crate::{ContainerId, ContainerSpec, Error, Exit, Found, Lease, Part};
+use crate::{ContainerId, ContainerRole, ContainerSpec, Error, Exit, Lease, ListedContainer};
 
-pub(super) fn named(attempt: AttemptId, part: &Part) -> String {
+pub(super) fn named(attempt: AttemptId, part: &ContainerRole) -> String {
     let name = match part {
-        Part::Job => format!("troupe-{attempt}"),
+        ContainerRole::Job => format!("troupe-{attempt}"),
         part => format!("troupe-{attempt}-{part}"),
     };
     name.replace(['/', ':'], "-")
@@ -38,14 +38,15 @@ impl Engine {
         let by_name = faults::is(Bug::AdoptByName);
         let name = match by_name {
             true => format!("troupe-{}", spec.attempt.job).replace('/', "-"),
-            false => named(spec.attempt, &Part::Job),
+            false => named(spec.attempt, &ContainerRole::Job),
         };
         let (attempt, fence, lease) = (spec.attempt, spec.fence, spec.lease.clone());
         let body = body::job_container(spec, &self.init, network)?;
-        let (id, was_started) = match self.create_or_adopt(&name, attempt, fence, Part::Job, body).await {
-            Err(Error::Unreachable(_)) if by_name => return Ok(ContainerId(name)),
-            created => created?,
-        };
+        let (id, was_started) =
+            match self.create_or_adopt(&name, attempt, fence, ContainerRole::Job, body).await {
+                Err(Error::Unreachable(_)) if by_name => return Ok(ContainerId(name)),
+                created => created?,
+            };
         if was_started {
             return Ok(id);
         }
@@ -61,7 +62,7 @@ impl Engine {
         name: &str,
         attempt: AttemptId,
         fence: Fence,
-        part: Part,
+        part: ContainerRole,
         mut body: ContainerCreateBody,
     ) -> Result<(ContainerId, bool), Error> {
         self.adapt(&mut body).await?;
@@ -140,7 +141,7 @@ impl Engine {
         Ok(Exit { code, oom_killed, error: error.filter(|e| !e.is_empty()) })
     }
 
-    pub(super) async fn all(&self) -> Result<Vec<Found>, Error> {
+    pub(super) async fn all(&self) -> Result<Vec<ListedContainer>, Error> {
         let options =
             query::ListContainersOptions { all: true, filters: Some(self.mine()), ..Default::default() };
         let all = parse_leniently(self.docker.list_containers(Some(options)).await);
@@ -185,8 +186,9 @@ impl Engine {
     async fn sidecar_ids(&self, id: &ContainerId) -> Result<Vec<ContainerId>, Error> {
         let all = self.all().await?;
         let Some(own) = all.iter().find(|found| found.id == *id) else { return Ok(Vec::new()) };
-        let same =
-            |found: &&Found| found.attempt == own.attempt && found.fence == own.fence && found.id != *id;
+        let same = |found: &&ListedContainer| {
+            found.attempt == own.attempt && found.fence == own.fence && found.id != *id
+        };
         Ok(all.iter().filter(same).map(|found| found.id.clone()).collect())
     }
 

@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 
 use super::classify_error::{excerpt, request_error, status};
 use super::engine::Engine;
-use crate::beside::Standing;
+use crate::sidecar::ServiceHealth;
 use crate::{ContainerId, Error};
 
 /// Docker's defaults for a health check.
@@ -62,7 +62,7 @@ impl Engine {
         id: &str,
         started_at: &str,
         check: HealthConfig,
-    ) -> Result<Standing, Error> {
+    ) -> Result<ServiceHealth, Error> {
         let time = |nanos: Option<i64>| {
             nanos.filter(|nanos| *nanos > 0).map(|nanos| Duration::from_nanos(nanos as u64))
         };
@@ -70,7 +70,7 @@ impl Engine {
         let command: Vec<&str> = match Vec::from_iter(test.iter().map(String::as_str)).split_first() {
             Some((&"CMD-SHELL", line)) => [&["/bin/sh", "-c"], line].concat(),
             Some((&"CMD", error_text)) => error_text.to_vec(),
-            _ => return Ok(Standing::Well),
+            _ => return Ok(ServiceHealth::Healthy),
         };
         let started_at: DateTime<Utc> = started_at.parse().map_err(|error| {
             Error::Unreachable(format!("cannot read when the container started ({started_at:?}): {error}"))
@@ -88,10 +88,10 @@ impl Engine {
             self.exec(&container, &command),
         );
         match checked.await {
-            Ok(Ok((Some(0), _))) => Ok(Standing::Well),
-            _ if !is_last => Ok(Standing::Starting),
-            Ok(ended) => Ok(Standing::Unwell(excerpt(&ended?.1))),
-            Err(_) => Ok(Standing::Unwell("its health check timed out".to_owned())),
+            Ok(Ok((Some(0), _))) => Ok(ServiceHealth::Healthy),
+            _ if !is_last => Ok(ServiceHealth::Starting),
+            Ok(ended) => Ok(ServiceHealth::Unhealthy(excerpt(&ended?.1))),
+            Err(_) => Ok(ServiceHealth::Unhealthy("its health check timed out".to_owned())),
         }
     }
 }

@@ -15,9 +15,11 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 
-use super::super::beside::{Beside, BesideSpec, Bytestream, Called, MadeWith, Standing};
 use super::super::eviction::{Eviction, Kind, Usage};
-use super::super::{ContainerId, Error, Exit, Extras, Part};
+use super::super::sidecar::{
+    Bytestream, ContainerNames, ContainerSettings, ServiceHealth, SidecarExecutor, SidecarSpec,
+};
+use super::super::{ContainerExtras, ContainerId, ContainerRole, Error, Exit};
 use super::classify_error::{error_text, excerpt, ignore_missing, request_error, start_error, status};
 use super::engine::Engine;
 use super::images::lacks_metadata;
@@ -31,7 +33,7 @@ use super::{DockerExecutor, body, job_engine};
 const REPO: &str = "troupe.repo";
 
 impl Engine {
-    pub(super) async fn create_volumes(&self, extras: &Extras) -> Result<(), Error> {
+    pub(super) async fn create_volumes(&self, extras: &ContainerExtras) -> Result<(), Error> {
         for volume in &extras.volumes {
             let Some((repo, name)) = &volume.name else { continue };
             let labels = HashMap::from([
@@ -54,7 +56,7 @@ impl Engine {
     }
 
     /// The command line to run. The image's own command is used only with the image's own entrypoint.
-    async fn argv(&self, spec: &BesideSpec) -> Result<Vec<String>, Error> {
+    async fn argv(&self, spec: &SidecarSpec) -> Result<Vec<String>, Error> {
         let image = self.images.inspect(&spec.image).await?;
         let (entrypoint, cmd) = match image.config.as_ref().filter(|_| !lacks_metadata(&image)) {
             Some(config) => (config.entrypoint.clone(), config.cmd.clone()),
@@ -80,11 +82,11 @@ impl Engine {
 
     pub(super) async fn create_sidecar(
         &self,
-        mut spec: BesideSpec,
+        mut spec: SidecarSpec,
         attach: bool,
     ) -> Result<(ContainerId, Bytestream), Error> {
         // Services see no workspace, so they keep their image's user.
-        if matches!(spec.part, Part::Step(_)) {
+        if matches!(spec.part, ContainerRole::Step(_)) {
             self.apply_default_user(&mut spec.extras.options);
         }
         let network = self.network(slot_network(self.node, spec.slot)).await?;
@@ -93,7 +95,7 @@ impl Engine {
         let name = named(spec.attempt, &spec.part);
         let (attempt, fence, part, lease) = (spec.attempt, spec.fence, spec.part.clone(), spec.lease.clone());
         let mut body = body::beside(spec, self.node, &self.init, network, argv)?;
-        if part == Part::Engine {
+        if part == ContainerRole::Engine {
             job_engine::open(body.host_config.get_or_insert_default(), &self.engine_capabilities);
         }
         let (id, ran) = self.create_or_adopt(&name, attempt, fence, part, body).await?;
@@ -127,14 +129,14 @@ impl Engine {
         output.map_err(|e| request_error("read the container's log", &e)).boxed()
     }
 
-    async fn service_status(&self, id: &str) -> Result<Standing, Error> {
+    async fn service_status(&self, id: &str) -> Result<ServiceHealth, Error> {
         let inspected = match parse_leniently(self.docker.inspect_container(id, None).await) {
             Err(e) if status(&e) == Some(404) => return Err(Error::Gone(id.to_owned())),
             inspected => inspected.map_err(|e| request_error("inspect the container", &e))?,
         };
         let state = inspected.state.unwrap_or_default();
         if matches!(state.status, Some(ContainerStateStatusEnum::EXITED | ContainerStateStatusEnum::DEAD)) {
-            return Ok(Standing::Ended(Exit {
+            return Ok(ServiceHealth::Ended(Exit {
                 code: state.exit_code.unwrap_or(-1),
                 oom_killed: state.oom_killed.unwrap_or(false),
                 error: state.error.filter(|e| !e.is_empty()),
@@ -146,13 +148,13 @@ impl Engine {
                 let check = inspected.config.and_then(|config| config.healthcheck).unwrap_or_default();
                 self.check_health(id, &state.started_at.unwrap_or_default(), check).await?
             }
-            Some(HealthStatusEnum::STARTING) => Standing::Starting,
+            Some(HealthStatusEnum::STARTING) => ServiceHealth::Starting,
             Some(HealthStatusEnum::UNHEALTHY) => {
                 let last = health.log.unwrap_or_default().pop().and_then(|check| check.output);
-                Standing::Unwell(excerpt(&last.unwrap_or_default()))
+                ServiceHealth::Unhealthy(excerpt(&last.unwrap_or_default()))
             }
             // There is no health check, or it passes.
-            _ => Standing::Well,
+            _ => ServiceHealth::Healthy,
         })
     }
 
@@ -192,14 +194,14 @@ impl Engine {
         Ok(networks.into_values().find_map(|network| network.ip_address?.parse().ok()))
     }
 
-    async fn made_with(&self, id: &str) -> Result<MadeWith, Error> {
+    async fn made_with(&self, id: &str) -> Result<ContainerSettings, Error> {
         let inspected = parse_leniently(self.docker.inspect_container(id, None).await);
         let config =
             inspected.map_err(|e| request_error("inspect the container", &e))?.config.unwrap_or_default();
         let pair =
             |text: String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let env = config.env.unwrap_or_default().into_iter().filter_map(pair).collect();
-        Ok(MadeWith { env, user: config.user.unwrap_or_default() })
+        Ok(ContainerSettings { env, user: config.user.unwrap_or_default() })
     }
 
     async fn remove_volumes(&self, used: &(dyn Fn(RepoId) -> bool + Sync)) -> Result<(), Error> {
@@ -225,9 +227,9 @@ impl Engine {
     }
 }
 
-impl Beside for DockerExecutor {
-    fn called(&self, attempt: AttemptId, part: &Part, slot: u16) -> Called {
-        Called { id: named(attempt, part), network: slot_network(self.node, slot) }
+impl SidecarExecutor for DockerExecutor {
+    fn names(&self, attempt: AttemptId, part: &ContainerRole, slot: u16) -> ContainerNames {
+        ContainerNames { id: named(attempt, part), network: slot_network(self.node, slot) }
     }
 
     fn ensure_image_as<'a>(
@@ -249,9 +251,9 @@ impl Beside for DockerExecutor {
         .boxed()
     }
 
-    fn start_beside(
+    fn start_sidecar(
         &self,
-        spec: BesideSpec,
+        spec: SidecarSpec,
         attach: bool,
     ) -> BoxFuture<'_, Result<(ContainerId, Bytestream), Error>> {
         async move { self.engine()?.create_sidecar(spec, attach).await }.boxed()
@@ -259,13 +261,13 @@ impl Beside for DockerExecutor {
 
     fn start_engine<'a>(
         &'a self,
-        spec: BesideSpec,
+        spec: SidecarSpec,
         socket: &'a str,
     ) -> BoxFuture<'a, Result<ContainerId, Error>> {
         async move { self.engine()?.start_job_engine(spec, socket).await }.boxed()
     }
 
-    fn give_back<'a>(
+    fn reclaim_ownership<'a>(
         &'a self,
         id: &'a ContainerId,
         directories: &'a [&'a str],
@@ -273,7 +275,7 @@ impl Beside for DockerExecutor {
         async move { self.engine()?.give_back(id, directories).await }.boxed()
     }
 
-    fn standing<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<Standing, Error>> {
+    fn service_health<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ServiceHealth, Error>> {
         async move { self.engine()?.service_status(&id.0).await }.boxed()
     }
 
@@ -285,7 +287,7 @@ impl Beside for DockerExecutor {
         async move { self.engine()?.tail_output(&id.0, lines).await }.boxed()
     }
 
-    fn take<'a>(
+    fn download<'a>(
         &'a self,
         id: &'a ContainerId,
         path: &'a str,
@@ -293,7 +295,7 @@ impl Beside for DockerExecutor {
         async move { self.engine()?.download(&id.0, path).await }.boxed()
     }
 
-    fn give<'a>(
+    fn upload<'a>(
         &'a self,
         id: &'a ContainerId,
         tar: BoxStream<'static, std::io::Result<Bytes>>,
@@ -309,7 +311,7 @@ impl Beside for DockerExecutor {
         .boxed()
     }
 
-    fn made_with<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<MadeWith, Error>> {
+    fn settings<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ContainerSettings, Error>> {
         async move { self.engine()?.made_with(&id.0).await }.boxed()
     }
 

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use containers::init_binary;
-use containers::{ContainerSpec, DockerExecutor, DockerOptions, Extras, Lease};
+use containers::{ContainerExtras, ContainerSpec, DockerExecutor, DockerOptions, Lease};
 use domain::{AttemptId, Fence, JobId, NodeId, Resources, RunId};
 use init::wire::{Order, Plan, Run, Work};
 use tokio::sync::watch;
@@ -96,7 +96,7 @@ impl Bench {
             pids: 64,
             slot,
             engine: None,
-            extras: Extras::default(),
+            extras: ContainerExtras::default(),
             lease: lease(),
         }
     }

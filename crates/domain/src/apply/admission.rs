@@ -1,13 +1,13 @@
-//! Decides whether a job whose needs are finished may begin, or is held for one of the reasons in [`Hold`].
+//! Decides whether a job whose needs are finished may begin, or is held for one of the reasons in [`HoldReason`].
 //!
 //! The reason is never stored. It follows from the rest of the state.
 
 use super::ApplyContext;
-use crate::{Claimant, ClusterState, Job, JobForm, JobId, JobState};
+use crate::{ClusterState, GroupMember, Job, JobForm, JobId, JobState};
 
 /// Why a job is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Hold {
+pub enum HoldReason {
     Paused,
     /// Nobody has approved the run yet.
     Approval,
@@ -25,7 +25,7 @@ pub enum Hold {
     JobGroup,
 }
 
-impl Hold {
+impl HoldReason {
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -44,26 +44,26 @@ impl Hold {
 impl ClusterState {
     /// Why a job whose needs are finished is held. None if it may begin.
     #[must_use]
-    pub fn hold(&self, id: JobId) -> Option<Hold> {
+    pub fn hold_reason(&self, id: JobId) -> Option<HoldReason> {
         let (job, run) = (self.jobs.get(&id)?, self.runs.get(&id.run)?);
-        let own = Claimant { run: id.run, job: Some(id.index) };
+        let own = GroupMember { run: id.run, job: Some(id.index) };
         if self.paused_runs.contains(&id.run) {
-            return Some(Hold::Paused);
+            return Some(HoldReason::Paused);
         }
         if self.unapproved.contains(&id.run) {
-            return Some(Hold::Approval);
+            return Some(HoldReason::Approval);
         }
         if self.waits_in_concurrency_group(id.run) {
-            return Some(Hold::RunGroup);
+            return Some(HoldReason::RunGroup);
         }
         if self.waits_for_review(id, job, run) {
-            return Some(Hold::Review);
+            return Some(HoldReason::Review);
         }
         if self.backoffs.contains(&id) {
-            return Some(if job.attempts == 0 { Hold::WaitTimer } else { Hold::Backoff });
+            return Some(if job.attempts == 0 { HoldReason::WaitTimer } else { HoldReason::Backoff });
         }
         if self.is_matrix_full(id, job) {
-            return Some(Hold::Parallel);
+            return Some(HoldReason::Parallel);
         }
         // A job that has not joined its group yet is not held by it.
         let waits =
@@ -71,7 +71,7 @@ impl ClusterState {
         job.concurrency
             .as_deref()
             .is_some_and(|of| waits(&self.group_id(id.run, of)))
-            .then_some(Hold::JobGroup)
+            .then_some(HoldReason::JobGroup)
     }
 
     /// Whether the job's matrix already runs as many jobs as it may.
@@ -102,7 +102,7 @@ impl ApplyContext<'_> {
         if !self.state.unapproved.contains(&id.run) && !self.state.waits_in_concurrency_group(id.run) {
             self.start_wait_timer(id);
         }
-        let hold = self.state.hold(id);
+        let hold = self.state.hold_reason(id);
         let held = hold.is_some() || !self.join_job_group(id);
         let Some(job) = self.state.jobs.get(&id) else { return };
         let to = match (held, job.form) {
@@ -115,7 +115,7 @@ impl ApplyContext<'_> {
             self.move_job(id, to);
         }
         match hold {
-            Some(Hold::Review) => self.ask_for_review(id),
+            Some(HoldReason::Review) => self.ask_for_review(id),
             Some(_) => {}
             None => self.end_review(id),
         }

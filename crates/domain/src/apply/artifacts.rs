@@ -88,7 +88,7 @@ impl PutArtifact {
             ));
         }
         let freed = replaced.map_or(0, |entry| entry.pack.stored_bytes());
-        let used = state.artifact_bytes_beside(self.attempt).saturating_sub(freed);
+        let used = state.artifact_quota_used(self.attempt).saturating_sub(freed);
         let size = self.pack.stored_bytes();
         match self.quota {
             Some(quota) if used.saturating_add(size) > quota => Err(invalid(
@@ -176,7 +176,7 @@ impl ClusterState {
     /// The bytes that count towards the quota when this attempt uploads: those of its repository, but not of its
     /// job's earlier attempts. A job must not fail because it was tried again.
     #[must_use]
-    pub fn artifact_bytes_beside(&self, attempt: AttemptId) -> u64 {
+    pub fn artifact_quota_used(&self, attempt: AttemptId) -> u64 {
         let earlier =
             (1..attempt.number).flat_map(|number| self.artifacts_of(AttemptId { number, ..attempt }));
         let all = self.artifact_bytes.get(&self.repo_of(attempt.job.run)).copied().unwrap_or(0);
@@ -210,7 +210,7 @@ impl ClusterState {
     pub(super) fn forget_uncopied_uploads(&mut self) {
         for (key, entry) in self.artifacts.clone().iter() {
             if self.attempts.get(&key.0).is_some_and(|attempt| attempt.outcome == Some(Outcome::Lost))
-                && entry.pack.blobs().iter().any(|blob| self.places(&blob.digest).is_empty())
+                && entry.pack.blobs().iter().any(|blob| self.copy_locations(&blob.digest).is_empty())
             {
                 self.remove_artifact(key);
             }

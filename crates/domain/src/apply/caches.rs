@@ -18,7 +18,7 @@ pub struct PutCache {
     /// `apply` replaces its times with the replicated time.
     pub entry: CacheEntry,
     /// Limit for the size of all caches of the repository.
-    pub most_bytes: u64,
+    pub max_bytes: u64,
 }
 
 impl ApplyCommand for PutCache {
@@ -33,7 +33,7 @@ impl ApplyCommand for PutCache {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { repo, ref entry, most_bytes } = *self;
+        let Self { repo, ref entry, max_bytes: most_bytes } = *self;
         if !context.state.repos.contains(&repo) {
             return Err(not_found("repository", repo));
         }
@@ -165,7 +165,7 @@ impl ApplyContext<'_> {
 impl ClusterState {
     /// Whether the cache's bytes are available. A copy on a lost node does not count.
     #[must_use]
-    pub fn can_be_had(&self, entry: &CacheEntry) -> bool {
+    pub fn is_cache_available(&self, entry: &CacheEntry) -> bool {
         match self.copies.get(&entry.digest) {
             Some(copies) => copies.places.iter().any(|place| self.is_live(*place)),
             None => self.is_live(CopyLocation::Node(entry.node)),
@@ -175,7 +175,7 @@ impl ClusterState {
     /// Whether there is a cache that a run of this level cannot replace.
     #[must_use]
     pub fn has_cache(&self, id: &CacheId, level: Option<TrustLevel>) -> bool {
-        self.caches.get(id).is_some_and(|there| self.can_be_had(there) && !there.yields_to(level))
+        self.caches.get(id).is_some_and(|there| self.is_cache_available(there) && !there.yields_to(level))
     }
 
     /// The caches of a repository.

@@ -50,7 +50,7 @@ impl ClusterState {
     /// The jobs that a cancel without `force` would not end, without groups. Includes undecided jobs, whose
     /// conditions are evaluated later.
     #[must_use]
-    pub fn jobs_after_cancel(&self, run: RunId) -> Vec<JobId> {
+    pub fn jobs_surviving_cancel(&self, run: RunId) -> Vec<JobId> {
         // Cancel it in a copy, so that the answer cannot differ from what a cancel does.
         let mut after = self.clone();
         after.apply(0, &Entry::new(self.now, CancelRun { run, force: false }.into()));

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::{ApplyContext, truncate_reason};
 use crate::{
-    Claimant, ClusterState, Concurrency, EventKind, Group, GroupId, JobId, JobState, LogIndex, RepoId, Run,
-    RunId,
+    ClusterState, Concurrency, ConcurrencyGroup, EventKind, GroupId, GroupMember, JobId, JobState, LogIndex,
+    RepoId, Run, RunId,
 };
 
 /// Maximum clock difference between nodes, in milliseconds. It matters where runs are searched in the order
@@ -26,7 +26,7 @@ impl ClusterState {
     pub(crate) fn waits_in_concurrency_group(&self, run: RunId) -> bool {
         let of = self.runs.get(&run).and_then(|run| run.concurrency.as_deref());
         let group = of.and_then(|of| self.groups.get(&self.group_id(run, of)));
-        group.is_some_and(|group| group.holder != Claimant { run, job: None })
+        group.is_some_and(|group| group.holder != GroupMember { run, job: None })
     }
 }
 
@@ -34,11 +34,11 @@ impl ClusterState {
     /// Whether a job would wait for itself if it joined this group. This happens if the group waits for the
     /// job's own run, for a group that contains the job, or for others that wait for those. Only a newcomer
     /// can close such a cycle, so this is checked only when a job joins.
-    fn would_wait_for_itself(&self, id: JobId, group: &Group) -> bool {
-        let mut around = BTreeSet::from([Claimant { run: id.run, job: None }]);
+    fn would_wait_for_itself(&self, id: JobId, group: &ConcurrencyGroup) -> bool {
+        let mut around = BTreeSet::from([GroupMember { run: id.run, job: None }]);
         let mut inner = self.jobs.get(&id).and_then(|job| job.group);
         while let Some(index) = inner {
-            around.insert(Claimant { run: id.run, job: Some(index) });
+            around.insert(GroupMember { run: id.run, job: Some(index) });
             inner = self.jobs.get(&JobId { index, ..id }).and_then(|job| job.group);
         }
         let mut open: Vec<_> = std::iter::once(group.holder).chain(group.waiting.iter().copied()).collect();
@@ -55,8 +55,8 @@ impl ClusterState {
     }
 
     /// Adds everything that a claimant waits for, either itself or through its jobs.
-    fn add_blockers(&self, claimant: Claimant, found: &mut Vec<Claimant>) {
-        let is_within = |other: &Claimant| match (claimant.job, other.job) {
+    fn add_blockers(&self, claimant: GroupMember, found: &mut Vec<GroupMember>) {
+        let is_within = |other: &GroupMember| match (claimant.job, other.job) {
             _ if other.run != claimant.run => false,
             (None, _) => true,
             (Some(outer), Some(mut inner)) => loop {
@@ -82,7 +82,7 @@ impl ClusterState {
     /// A job may hold the concurrency group and still wait for another member of its matrix. If
     /// the matrix runs one member at a time, that member is added. If it runs several, the job waits for
     /// whichever ends first, so no single one is added.
-    fn add_matrix_blocker(&self, claimant: Claimant, found: &mut Vec<Claimant>) {
+    fn add_matrix_blocker(&self, claimant: GroupMember, found: &mut Vec<GroupMember>) {
         let Some((id, job)) = claimant.job.and_then(|index| {
             let id = JobId { run: claimant.run, index };
             Some((id, self.jobs.get(&id)?))
@@ -92,7 +92,7 @@ impl ClusterState {
         if job.state == JobState::Held
             && let [other] = self.blocking_matrix_members(id, job).as_slice()
         {
-            found.push(Claimant { run: other.run, job: Some(other.index) });
+            found.push(GroupMember { run: other.run, job: Some(other.index) });
         }
     }
 }
@@ -108,8 +108,8 @@ impl ClusterState {
     }
 
     /// Whether `one` comes from a later delivery than `other`, for the same ref.
-    fn is_later(&self, one: Claimant, other: Claimant) -> bool {
-        let run = |claimant: Claimant| self.runs.get(&claimant.run).filter(|_| claimant.job.is_none());
+    fn is_later(&self, one: GroupMember, other: GroupMember) -> bool {
+        let run = |claimant: GroupMember| self.runs.get(&claimant.run).filter(|_| claimant.job.is_none());
         let (Some(one), Some(other)) = (run(one), run(other)) else { return false };
         one.event.git_ref == other.event.git_ref
             && self.delivery_index(one) > self.delivery_index(other)
@@ -122,7 +122,7 @@ impl ClusterState {
         let run = self.runs.get(&id)?;
         let (of, accepted) =
             (run.concurrency.as_deref().filter(|of| !of.queue_all)?, self.delivery_index(run)?);
-        let own = Claimant { run: id, job: None };
+        let own = GroupMember { run: id, job: None };
         let group = self.groups.get(&self.group_id(id, of));
         let waiting = group.iter().flat_map(|group| group.waiting.iter());
         if let Some(newer) = waiting.copied().find(|other| self.is_later(*other, own)) {
@@ -168,20 +168,20 @@ impl ApplyContext<'_> {
         }
         let of = self.state.runs.get(&run).and_then(|run| run.concurrency.clone());
         if let Some(of) = of {
-            self.join_group(Claimant { run, job: None }, &of);
+            self.join_group(GroupMember { run, job: None }, &of);
         }
     }
 
     /// Adds a job that is otherwise ready to its concurrency group. Returns whether the job may begin now.
     pub(super) fn join_job_group(&mut self, id: JobId) -> bool {
         let of = self.state.jobs.get(&id).and_then(|job| job.concurrency.clone());
-        of.is_none_or(|of| self.join_group(Claimant { run: id.run, job: Some(id.index) }, &of))
+        of.is_none_or(|of| self.join_group(GroupMember { run: id.run, job: Some(id.index) }, &of))
     }
 
-    fn join_group(&mut self, claimant: Claimant, of: &Concurrency) -> bool {
+    fn join_group(&mut self, claimant: GroupMember, of: &Concurrency) -> bool {
         let id = self.state.group_id(claimant.run, of);
         let Some(group) = self.state.groups.get(&id).cloned() else {
-            self.state.groups.insert(id, Group { holder: claimant, waiting: Arc::new([]) });
+            self.state.groups.insert(id, ConcurrencyGroup { holder: claimant, waiting: Arc::new([]) });
             return true;
         };
         if group.holder == claimant {
@@ -226,8 +226,8 @@ impl ApplyContext<'_> {
         format!("run {number} ({newer}) took its place in its concurrency group")
     }
 
-    fn cancel_group_member(&mut self, claimant: Claimant, force: bool, why: &str) {
-        let Claimant { run, job } = claimant;
+    fn cancel_group_member(&mut self, claimant: GroupMember, force: bool, why: &str) {
+        let GroupMember { run, job } = claimant;
         match job {
             Some(index) => self.cancel_job(JobId { run, index }, why),
             None => self.cancel_jobs(run, force, why),
@@ -236,7 +236,7 @@ impl ApplyContext<'_> {
     }
 
     /// Removes a finished claimant from its group. The next one in line takes its place.
-    pub(super) fn leave_group(&mut self, claimant: Claimant, of: &Concurrency) {
+    pub(super) fn leave_group(&mut self, claimant: GroupMember, of: &Concurrency) {
         let id = self.state.group_id(claimant.run, of);
         let Some(group) = self.state.groups.get(&id) else { return };
         if group.holder != claimant {
@@ -248,7 +248,7 @@ impl ApplyContext<'_> {
             self.state.groups.remove(&id);
             return;
         };
-        let next = Group { holder: *next, waiting: rest.into() };
+        let next = ConcurrencyGroup { holder: *next, waiting: rest.into() };
         self.runs_to_settle.push(next.holder.run);
         self.state.groups.insert(id, next);
     }

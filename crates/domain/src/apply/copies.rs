@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{Authority, Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, Release, Replicas, Reply};
+use crate::{
+    Authority, Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, Release, ReplicaPolicy, Reply,
+};
 
 /// Reports new copies. Ignores blobs that nothing uses any more.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,8 +45,8 @@ impl ApplyCommand for DropCopies {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let state = &mut *context.state;
         for digest in &self.digests {
-            let rest = remove_location(state.places(digest), CopyLocation::Node(self.node));
-            if self.keep.is_none_or(|keep| Replicas::new(state, keep).are_enough(&rest)) {
+            let rest = remove_location(state.copy_locations(digest), CopyLocation::Node(self.node));
+            if self.keep.is_none_or(|keep| ReplicaPolicy::new(state, keep).are_enough(&rest)) {
                 state.copies.update(digest, |copies| copies.places = rest.into());
             }
         }
@@ -59,13 +61,13 @@ fn remove_location(places: &[CopyLocation], gone: CopyLocation) -> Vec<CopyLocat
 impl ClusterState {
     /// Whether copies are made and recorded. Nodes of the first release know nothing of them.
     #[must_use]
-    pub fn keeps_copies(&self) -> bool {
+    pub fn replicates_blobs(&self) -> bool {
         self.release >= Release::SECOND
     }
 
     /// The places that have a blob, including lost nodes.
     #[must_use]
-    pub fn places(&self, digest: &Digest) -> &[CopyLocation] {
+    pub fn copy_locations(&self, digest: &Digest) -> &[CopyLocation] {
         self.copies.get(digest).map_or(&[], |copies| &copies.places)
     }
 
@@ -73,11 +75,11 @@ impl ClusterState {
     pub fn used_blobs(&self) -> impl Iterator<Item = Blob> {
         let logs = self.logs.iter().map(|(_, log)| log.blob);
         let packs = self.artifacts.iter().flat_map(|(_, entry)| entry.pack.blobs());
-        logs.chain(packs).chain(self.files_and_caches().map(|(blob, _)| blob))
+        logs.chain(packs).chain(self.legacy_blobs().map(|(blob, _)| blob))
     }
 
     /// The kinds of blobs that the first release knew, each with the node that made it.
-    pub fn files_and_caches(&self) -> impl Iterator<Item = (Blob, NodeId)> {
+    pub fn legacy_blobs(&self) -> impl Iterator<Item = (Blob, NodeId)> {
         let attempts = self.attempts.iter().map(|(_, attempt)| attempt);
         let files =
             attempts.flat_map(|attempt| attempt.artifacts.iter().map(|file| (file.blob(), attempt.node)));
@@ -87,7 +89,7 @@ impl ClusterState {
     /// Indexes the blobs that release 0.1 stored, so that they get replicated.
     pub(super) fn index_existing_blobs(&mut self) {
         let before = self.clone();
-        for (blob, node) in before.files_and_caches() {
+        for (blob, node) in before.legacy_blobs() {
             self.use_blob(blob, node);
         }
         for (id, attempt) in before.attempts.iter() {
@@ -98,7 +100,7 @@ impl ClusterState {
 
     /// Counts one more use of a blob that `node` has.
     pub(super) fn use_blob(&mut self, blob: Blob, node: NodeId) {
-        if !self.keeps_copies() {
+        if !self.replicates_blobs() {
             return;
         }
         if self.copies.contains(&blob.digest) {
@@ -130,7 +132,7 @@ impl ClusterState {
     /// Records a copy, if the blob is in use and the place was not removed.
     pub(super) fn add_copy(&mut self, digest: &Digest, place: CopyLocation) {
         let was_removed = matches!(place, CopyLocation::Node(node) if self.removed.contains(&node));
-        let known = self.places(digest);
+        let known = self.copy_locations(digest);
         if !was_removed && let Err(at) = known.binary_search(&place) {
             let places = known[..at].iter().chain([&place]).chain(&known[at..]).copied().collect();
             self.copies.update(digest, |copies| (copies.places, *copies.forgotten) = (places, false));

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
-    Added, Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal,
-    Release, Reply, RepoId, Right, TokenId, limits, shared_str,
+    Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, KeyTarget, Refusal, Release,
+    Reply, RepoId, Right, SinceFormat, TokenId, limits, shared_str,
 };
 
 /// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
@@ -63,9 +63,12 @@ impl ApplyCommand for AcceptDelivery {
                 format!("{found} bytes, the limit is {}", limits::MAX_PAYLOAD_BYTES),
             ));
         }
-        if event.whole.len() > limits::MAX_WHOLE_BYTES {
+        if event.whole.len() > limits::MAX_COMPRESSED_PAYLOAD_BYTES {
             let found = event.whole.len();
-            let why = format!("{found} bytes when compressed, the limit is {}", limits::MAX_WHOLE_BYTES);
+            let why = format!(
+                "{found} bytes when compressed, the limit is {}",
+                limits::MAX_COMPRESSED_PAYLOAD_BYTES
+            );
             return Err(invalid("payload", why));
         }
         let by_id: Arc<str> = format!("delivery:{repo}:{key}").into();
@@ -137,7 +140,7 @@ impl ApplyContext<'_> {
             accepted_at: self.state.now,
             tries: 0,
             state: DeliveryState::Pending { not_before: self.state.now, reason: shared_str("") },
-            accepted: if self.has_release_0_2() { self.fence.0.into() } else { Added::default() },
+            accepted: if self.has_release_0_2() { self.fence.0.into() } else { SinceFormat::default() },
             by: by.filter(|_| self.has_release_0_2()).into(),
         };
         self.state.deliveries.insert(id, delivery);

@@ -16,10 +16,12 @@ impl ApplyContext<'_> {
             return false;
         };
         let Some(environment) = self.state.environment_of(job, run) else { return false };
-        if job.outcome().is_some() || run.event.is_on(&environment.refs) {
+        if job.outcome().is_some() || run.event.matches_refs(&environment.refs) {
             return false;
         }
-        let user = Some(run.event.built().0).filter(|name| !name.is_empty()).unwrap_or("a run without a ref");
+        let user = Some(run.event.ref_and_commit().0)
+            .filter(|name| !name.is_empty())
+            .unwrap_or("a run without a ref");
         let (name, refs) = (&environment.name, full_refs(&environment.refs));
         let reason = format!("{user} may not use the environment {name:?}, which lists only {refs}");
         self.state.reasons.insert(id, truncate_reason(&reason));

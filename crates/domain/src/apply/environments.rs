@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::trust::check_refs;
 use crate::{
-    Added, Authority, ClusterState, Environment, Job, Refusal, Release, Reply, RepoId, Right, Run, limits,
-    shared_str,
+    Authority, ClusterState, Environment, Job, Refusal, Release, Reply, RepoId, Right, Run, SinceFormat,
+    limits, shared_str,
 };
 
 /// Registers an environment, or changes the one with this name.
@@ -19,11 +19,11 @@ pub struct PutEnvironment {
     /// If true, jobs for this environment wait for an approval.
     pub approval: bool,
     /// If true, nobody can approve the jobs of a run that they asked for. None keeps the current setting.
-    pub prevent_self_review: Added<2, Option<bool>>,
+    pub prevent_self_review: SinceFormat<2, Option<bool>>,
     /// See [`crate::Environment::refs`]. None keeps the current ones.
-    pub refs: Added<3, Option<Vec<String>>>,
+    pub refs: SinceFormat<3, Option<Vec<String>>>,
     /// None keeps the current time.
-    pub wait_seconds: Added<3, Option<u32>>,
+    pub wait_seconds: SinceFormat<3, Option<u32>>,
 }
 
 impl ApplyCommand for PutEnvironment {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::runs::RunOrigin;
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, truncate_reason, wrong_state};
 use crate::{
-    Added, Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun,
-    NodeId, Refusal, Release, Reply, RunId, Timestamp, Triggers, Verified, limits,
+    Authority, Delivery, DeliveryId, DeliveryState, Effect, Event, EventKind, Fence, Merge, NewRun, NodeId,
+    Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
 };
 
 /// The leader gives a pending delivery to a node. The entry's index becomes the fence.
@@ -77,9 +77,9 @@ pub struct ExpandDelivery {
     /// number is next.
     pub numbers_from: Option<u64>,
     /// See [`Event::merge`].
-    pub merge: Added<3, Option<Arc<Merge>>>,
+    pub merge: SinceFormat<3, Option<Arc<Merge>>>,
     /// See [`Event::verified`].
-    pub verified: Added<3, Option<Arc<Verified>>>,
+    pub verified: SinceFormat<3, Option<Arc<VerifiedFacts>>>,
 }
 
 impl ApplyCommand for ExpandDelivery {

@@ -4,7 +4,8 @@
 use super::ApplyContext;
 use crate::queue::Sign;
 use crate::{
-    Changed, Claimant, ClusterState, Effect, Job, JobChange, JobId, JobState, QueueKey, RepoId, RunId,
+    ChangeSubject, ClusterState, Effect, GroupMember, Job, JobChange, JobId, JobState, QueueKey, RepoId,
+    RunId,
 };
 
 impl Job {
@@ -70,7 +71,13 @@ impl ApplyContext<'_> {
         }
         if !matches!((was.state, to), (JobState::Waiting(_), JobState::Waiting(_))) {
             let (attempt, node) = (was.attempts, was.node);
-            self.record_change(Changed::Job { job: id, state: to, attempt, node, how: JobChange::State });
+            self.record_change(ChangeSubject::Job {
+                job: id,
+                state: to,
+                attempt,
+                node,
+                how: JobChange::State,
+            });
         }
         match to {
             JobState::Queued => {
@@ -84,7 +91,7 @@ impl ApplyContext<'_> {
                 self.state.wait_timers.remove(&id);
                 self.end_review(id);
                 if let Some(of) = &was.concurrency {
-                    self.leave_group(Claimant { run: id.run, job: Some(id.index) }, of);
+                    self.leave_group(GroupMember { run: id.run, job: Some(id.index) }, of);
                 }
             }
             JobState::Deciding => {

@@ -132,7 +132,7 @@ impl ApplyContext<'_> {
         if self.state.member_name(node).is_some() {
             return Some(wrong_state(format!("node {node}"), "a member", "joining again"));
         }
-        let owner = self.state.member_of_name(name)?;
+        let owner = self.state.find_member(name)?;
         let (name, owner) = (name.to_string(), format!("node {owner}, which must be removed first"));
         Some(Refusal::NameTaken { what: "node name".to_owned(), name, owner })
     }

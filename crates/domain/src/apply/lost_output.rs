@@ -19,7 +19,7 @@ pub struct LostOutput {
 impl ClusterState {
     /// The output that would be lost if only these blobs and unsealed logs remained. Skips forgotten output. Cost: O(state).
     #[must_use]
-    pub fn lost_without(
+    pub fn output_lost_without(
         &self,
         has_blob: impl Fn(Blob) -> bool,
         has_log: impl Fn(AttemptId) -> bool,
@@ -30,7 +30,7 @@ impl ClusterState {
         for (id, attempt) in self.attempts.iter() {
             let lacks_sealed = match self.logs.get(id) {
                 Some(log) => !has_blob(log.blob),
-                None => self.open_logs.contains(id) || !self.keeps_copies(),
+                None => self.open_logs.contains(id) || !self.replicates_blobs(),
             };
             if lacks_sealed && !has_log(*id) {
                 lost.logs.push(*id);
@@ -51,7 +51,7 @@ impl ClusterState {
     #[must_use]
     pub fn lost_output(&self) -> LostOutput {
         // The state does not say who has a log that is not sealed.
-        self.lost_without(|blob| !self.is_gone(blob), |id| !self.logs.contains(&id))
+        self.output_lost_without(|blob| !self.is_gone(blob), |id| !self.logs.contains(&id))
     }
 
     /// A copy on a lost node counts, because that node may come back.

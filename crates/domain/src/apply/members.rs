@@ -77,7 +77,7 @@ impl ClusterState {
     }
 
     #[must_use]
-    pub fn member_of_name(&self, name: &NodeName) -> Option<NodeId> {
+    pub fn find_member(&self, name: &NodeName) -> Option<NodeId> {
         let registered = self.nodes.iter().find(|(_, node)| node.name == *name).map(|(id, _)| *id);
         let admitted = || self.admitted.iter().find(|(_, node)| node.name == *name).map(|(id, _)| *id);
         registered.or_else(admitted)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
-use crate::{Authority, BootId, Contents, NodeId, NodeTraits, Reply};
+use crate::{Authority, BootId, NodeContents, NodeId, NodeProperties, Reply};
 
 /// Replaces a node's traits. Jobs that it already has stay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,7 +14,7 @@ pub struct AnnounceTraits {
     pub node: NodeId,
     /// Must be the process that registered last.
     pub boot: BootId,
-    pub traits: Arc<NodeTraits>,
+    pub traits: Arc<NodeProperties>,
 }
 
 impl ApplyCommand for AnnounceTraits {
@@ -43,7 +43,7 @@ impl ApplyCommand for AnnounceTraits {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnnounceContents {
     pub node: NodeId,
-    pub contents: Arc<Contents>,
+    pub contents: Arc<NodeContents>,
 }
 
 impl ApplyCommand for AnnounceContents {

@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
-    Authority, BootId, Capacity, DeliveryState, Effect, JobId, Labels, Leave, Node, NodeChange, NodeId,
-    NodeName, Refusal, Release, Reply, Right, Timestamp, shared_str,
+    Authority, BootId, Capacity, DeliveryState, Effect, JobId, Labels, Node, NodeChange, NodeId, NodeName,
+    Refusal, Release, Reply, Right, ShutdownDrain, Timestamp, shared_str,
 };
 
 /// Registers a node. Proposed at every start, and again after the node was lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeFacts {
+pub struct NodeRegistration {
     pub node: NodeId,
     /// Bound to the node id at the first registration.
     pub name: NodeName,
@@ -27,7 +27,7 @@ pub struct NodeFacts {
     pub version: String,
 }
 
-impl ApplyCommand for NodeFacts {
+impl ApplyCommand for NodeRegistration {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
     }
@@ -37,7 +37,7 @@ impl ApplyCommand for NodeFacts {
         if context.state.removed.contains(&self.node) {
             return Err(removed_node_refusal(self.node, "registering"));
         }
-        if let Some(owner) = context.state.member_of_name(&self.name).filter(|id| *id != self.node) {
+        if let Some(owner) = context.state.find_member(&self.name).filter(|id| *id != self.node) {
             let (name, owner) = (self.name.to_string(), format!("node {owner}"));
             return Err(Refusal::NameTaken { what: "node name".to_owned(), name, owner });
         }
@@ -45,7 +45,7 @@ impl ApplyCommand for NodeFacts {
             let (name, owner) = (self.node.to_string(), known.to_string());
             return Err(Refusal::NameTaken { what: "node id".to_owned(), name, owner });
         }
-        let (release, agreed) = (Release::of(&self.version), context.state.release);
+        let (release, agreed) = (Release::from_version(&self.version), context.state.release);
         if release < agreed {
             let wanted = format!(
                 "joining a cluster that has agreed on release {agreed}; start a build of that release or a later one"
@@ -86,17 +86,17 @@ pub struct SetDrain {
     pub until: Option<Timestamp>,
     /// If set, the drain ends with this process, and other drains of the node stay as they are. Refused
     /// if the node has registered again since.
-    pub life: Option<BootId>,
+    pub boot: Option<BootId>,
 }
 
 impl ApplyCommand for SetDrain {
     fn authority(&self) -> Authority {
         // A node that is about to stop may drain itself until its next start.
-        if self.life.is_some() { Authority::Node(self.node) } else { Authority::Person(Right::Admin) }
+        if self.boot.is_some() { Authority::Node(self.node) } else { Authority::Person(Right::Admin) }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { node: id, drain, until, life } = *self;
+        let Self { node: id, drain, until, boot: life } = *self;
         let node = context.state.nodes.get(&id).ok_or_else(|| not_found("node", id))?;
         if !drain && until.is_some() {
             return Err(invalid("deadline_seconds", "only a node that drains has one"));
@@ -107,7 +107,7 @@ impl ApplyCommand for SetDrain {
         let before = node.clone();
         context.state.nodes.update(&id, |node| match life {
             None => (node.drain, node.drain_until) = (drain, until),
-            Some(boot) => node.leave = drain.then_some(Leave { boot, until }),
+            Some(boot) => node.leave = drain.then_some(ShutdownDrain { boot, until }),
         });
         if context.state.nodes.get(&id) != Some(&before) {
             context.state.end_reservation_on(id);

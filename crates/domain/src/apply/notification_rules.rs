@@ -7,14 +7,15 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::limits::{MAX_RULE_ITEMS, MAX_RULES, MAX_SEALED_BYTES};
 use crate::{
-    Authority, ClusterState, Effect, Refusal, Reply, Right, Rule, RuleRecord, Sealed, Target, branches,
+    Authority, ClusterState, Effect, NotificationRule, NotificationTarget, Refusal, Reply, Right, RuleRecord,
+    Sealed, branches,
 };
 
 /// Adds a rule, or replaces the one with this name. Its pending messages then go to the new target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutRule {
     pub name: Arc<str>,
-    pub rule: Rule,
+    pub rule: NotificationRule,
 }
 
 impl ApplyCommand for PutRule {
@@ -63,8 +64,10 @@ impl PutRule {
             branches::check(pattern).map_err(|why| invalid("branches", why))?;
         }
         let bytes = match &rule.target {
-            Target::Webhook { server, url, secret } => server.len() + url.0.len() + secret.0.len(),
-            Target::Mail { to } => {
+            NotificationTarget::Webhook { server, url, secret } => {
+                server.len() + url.0.len() + secret.0.len()
+            }
+            NotificationTarget::Mail { to } => {
                 check_count("mail", to.len(), 1)?;
                 to.iter().map(String::len).sum()
             }
@@ -108,8 +111,8 @@ impl ApplyCommand for RemoveRule {
 /// As [`crate::Reseal`], for the URL or secret of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResealRule {
-    pub was: Sealed,
-    pub now: Sealed,
+    pub old: Sealed,
+    pub new: Sealed,
 }
 
 impl ApplyCommand for ResealRule {
@@ -120,10 +123,10 @@ impl ApplyCommand for ResealRule {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         for (name, _) in context.state.rules.clone().iter() {
             context.state.rules.update(name, |record| {
-                if let Target::Webhook { url, secret, .. } = &mut record.rule.target
-                    && let Some(sealed) = [url, secret].into_iter().find(|sealed| **sealed == self.was)
+                if let NotificationTarget::Webhook { url, secret, .. } = &mut record.rule.target
+                    && let Some(sealed) = [url, secret].into_iter().find(|sealed| **sealed == self.old)
                 {
-                    sealed.clone_from(&self.now);
+                    sealed.clone_from(&self.new);
                 }
             });
         }

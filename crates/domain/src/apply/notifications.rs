@@ -5,10 +5,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
-use crate::limits::{MAX_FOLLOWING, MAX_NOTIFICATIONS, MAX_SERIES};
+use crate::limits::{MAX_NOTIFICATIONS, MAX_SERIES, MAX_WORKFLOW_RUN_DEPTH};
 use crate::{
     Authority, ClusterState, Effect, Event, EventKind, JobForm, LatestResult, Notification, NotificationId,
-    Outcome, Reply, RepoId, RepoName, Rule, Run, RunId, Series, branches,
+    NotificationRule, Outcome, Reply, RepoId, RepoName, Run, RunId, RunSeries, branches,
 };
 
 /// Maximum number of failed jobs that a message lists.
@@ -115,18 +115,22 @@ impl ClusterState {
     /// ref, so they do not say what was built.
     fn root_event(&self, run: &Run) -> Arc<Event> {
         let chain = std::iter::successors(Some(run), |run| self.runs.get(&run.event.cause?));
-        Arc::clone(&chain.take(MAX_FOLLOWING + 1).last().unwrap_or(run).event)
+        Arc::clone(&chain.take(MAX_WORKFLOW_RUN_DEPTH + 1).last().unwrap_or(run).event)
     }
 
     /// Makes a run the latest of its series, unless a later one has finished first.
     fn record_result(&mut self, repo: RepoId, run: &Run, event: &Event, failed: bool) -> PreviousResult {
         // Such runs have the ref of the default branch, whichever pull request they are about.
-        if event.concerns_pull_request() && !event.kind.is_of_pull_request() {
+        if event.concerns_pull_request() && !event.kind.builds_pull_request() {
             return PreviousResult::NoFailure;
         }
         let cron = truncate_field(if event.kind == EventKind::Schedule { &event.title } else { "" });
-        let series =
-            Series { repo, path: truncate_field(&run.path), git_ref: truncate_field(&event.git_ref), cron };
+        let series = RunSeries {
+            repo,
+            path: truncate_field(&run.path),
+            git_ref: truncate_field(&event.git_ref),
+            cron,
+        };
         let known = self.latest_results.get(&series).copied();
         let accepted = match known {
             // A rerun may outlive the record of its delivery.
@@ -159,8 +163,8 @@ impl ClusterState {
         }
     }
 
-    fn results_of(&self, repo: RepoId) -> impl Iterator<Item = (&Series, &LatestResult)> {
-        let first = Series { repo, path: String::new(), git_ref: String::new(), cron: String::new() };
+    fn results_of(&self, repo: RepoId) -> impl Iterator<Item = (&RunSeries, &LatestResult)> {
+        let first = RunSeries { repo, path: String::new(), git_ref: String::new(), cron: String::new() };
         self.latest_results.range(first..).take_while(move |(series, _)| series.repo == repo)
     }
 
@@ -199,7 +203,7 @@ impl ClusterState {
     }
 }
 
-impl Rule {
+impl NotificationRule {
     fn matches_run(&self, repo: &RepoName, event: &Event, failed: bool) -> bool {
         let git_ref = if event.base_ref.is_empty() { &event.git_ref } else { &event.base_ref };
         let wants_outcome = if failed { self.on_failure } else { self.on_recovery };

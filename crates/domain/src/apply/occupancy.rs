@@ -44,7 +44,7 @@ impl ClusterState {
         }
         let others = self.held_jobs(job.node).filter_map(|(other, _)| self.devices.get(&other));
         let taken: Vec<_> = others.flat_map(|devices| devices.iter()).collect();
-        let offered = &self.traits_of(job.node).devices;
+        let offered = &self.node_properties(job.node).devices;
         let assigned = wanted.iter().flat_map(|(kind, count)| {
             let all =
                 offered.get(kind).into_iter().flatten().map(|device| (Arc::clone(kind), Arc::clone(device)));

@@ -57,7 +57,7 @@ impl ClusterState {
         let over = tenant
             .scopes
             .iter()
-            .filter(|(scope, it)| it.open_jobs.is_some_and(|max| self.tally.of(scope).open > max));
+            .filter(|(scope, it)| it.open_jobs.is_some_and(|max| self.tally.count(scope).open > max));
         over.map(|(scope, _)| scope.clone()).collect()
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
-use crate::{Authority, Effect, Fence, JobId, Notice, Outcome, RefusedStatus, Reply, RepoId, RunId};
+use crate::{Authority, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, RepoId, RunId};
 
 /// Maximum stored length of a forge's error message.
 const MAX_REASON_CHARS: usize = 300;
@@ -99,7 +99,9 @@ impl ApplyContext<'_> {
     pub(super) fn queue_run_status(&mut self, run: RunId, outcome: Option<Outcome>) {
         let repo = self.state.runs.get(&run).and_then(|run| self.state.repos.get(&run.repo?));
         if repo.is_some_and(|repo| repo.access.status.is_some()) {
-            self.state.outbox.insert(run, Notice { run, outcome, at: self.state.now, fence: self.fence });
+            self.state
+                .outbox
+                .insert(run, PendingStatus { run, outcome, at: self.state.now, fence: self.fence });
             self.effects.push(Effect::WakeOutbox);
         }
     }

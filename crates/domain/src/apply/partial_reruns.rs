@@ -38,7 +38,7 @@ impl ApplyContext<'_> {
     /// Gives a rerun the id and number that the jobs of the original run saw.
     pub(super) fn link_to_first_run(&mut self, id: RunId, of: RunId, scope: Option<RerunScope>) {
         let own = || {
-            let number = self.state.runs.get(&of)?.number_of_workflow();
+            let number = self.state.runs.get(&of)?.workflow_run_number();
             Some(FirstRun { id: of, number, attempts: 0, full_rerun: None.into() })
         };
         let Some(first) = self.state.first_runs.get(&of).copied().or_else(own) else { return };

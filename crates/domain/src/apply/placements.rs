@@ -156,7 +156,7 @@ impl ApplyContext<'_> {
             annotations: Arc::default(),
         };
         self.state.attempts.insert(attempt, record);
-        if self.state.keeps_copies() {
+        if self.state.replicates_blobs() {
             self.state.open_logs.insert(attempt, self.state.log_follower(node));
         }
         self.effects.push(Effect::StartAttempt { node, attempt, fence });

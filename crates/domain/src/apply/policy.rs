@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid};
-use crate::{Added, Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, Table};
+use crate::{Authority, ClusterState, Meter, Policy, Release, Reply, Right, Scope, SinceFormat, Table};
 
 /// A lower limit stops no job. It holds back new ones until enough have ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub struct PutPolicy {
 impl ApplyCommand for PutPolicy {
     fn since(&self) -> Release {
         let Policy { machines, missing_labels, .. } = &*self.policy;
-        let is_plain = *machines == Added::default() && *missing_labels == Added::default();
+        let is_plain = *machines == SinceFormat::default() && *missing_labels == SinceFormat::default();
         if is_plain { Release::SECOND } else { Release::THIRD }
     }
 
@@ -61,7 +61,7 @@ impl ClusterState {
     fn scope_exists(&self, scope: &Scope) -> bool {
         match scope {
             Scope::Group(name) => self.policy().groups.contains_key(name),
-            Scope::Repo(Some(repo)) => self.repos.contains(repo) || self.tally.of(scope).open > 0,
+            Scope::Repo(Some(repo)) => self.repos.contains(repo) || self.tally.count(scope).open > 0,
             Scope::Cluster | Scope::Repo(None) | Scope::Label(_) => true,
         }
     }

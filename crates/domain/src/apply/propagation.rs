@@ -5,7 +5,8 @@ use std::ops::Range;
 
 use super::ApplyContext;
 use crate::{
-    Changed, Claimant, ClusterState, Condition, Job, JobForm, JobId, JobState, Outcome, RunChange, RunId,
+    ChangeSubject, ClusterState, Condition, GroupMember, Job, JobForm, JobId, JobState, Outcome, RunChange,
+    RunId,
 };
 
 impl ClusterState {
@@ -157,12 +158,12 @@ impl ApplyContext<'_> {
         });
         self.state.paused_runs.remove(&id);
         self.state.unapproved.remove(&id);
-        self.record_change(Changed::Run { run: id, repo: run.repo, how: RunChange::Finished(outcome) });
+        self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Finished(outcome) });
         self.notify(id, &run, outcome);
         self.queue_run_status(id, Some(outcome));
         self.trigger_workflow_runs(id, Some(outcome));
         if let Some(of) = &run.concurrency {
-            self.leave_group(Claimant { run: id, job: None }, of);
+            self.leave_group(GroupMember { run: id, job: None }, of);
         }
     }
 

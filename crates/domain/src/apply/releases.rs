@@ -43,7 +43,7 @@ impl ClusterState {
     #[must_use]
     pub fn next_release(&self) -> Option<Release> {
         let all_are_known = self.admitted.iter().all(|(id, _)| self.nodes.contains(id));
-        let lowest = self.nodes.iter().map(|(_, node)| Release::of(&node.version)).min()?;
+        let lowest = self.nodes.iter().map(|(_, node)| Release::from_version(&node.version)).min()?;
         (all_are_known && lowest > self.release).then_some(lowest)
     }
 }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, environments, invalid, not_found, wrong_state};
 use crate::{
-    Access, Added, Authority, Checks, CloneAs, Fence, Labels, Release, Reply, Repo, RepoId, RepoName, Right,
-    Sealed, TrustSettings, limits,
+    Authority, CheckSettings, CloneCredential, Fence, ForgeAccess, Labels, Release, Reply, Repo, RepoId,
+    RepoName, Right, Sealed, SinceFormat, TrustSettings, limits,
 };
 
 /// Registers a repository, or changes the one with this name.
@@ -20,22 +20,22 @@ pub struct PutRepo {
     /// Added to the labels of each job.
     pub labels: Labels,
     /// Credentials for the forge and the git server.
-    pub access: Access,
+    pub access: ForgeAccess,
     /// If true, runs of pull requests from forks wait for an approval.
     pub approve_forks: bool,
     /// If true, each job of the repository gets a Docker engine of its own, and can become root on its node.
-    pub docker: Added<2, bool>,
+    pub docker: SinceFormat<2, bool>,
     /// If true, workflows of other repositories may use its actions and workflows.
-    pub shares_actions: Added<2, bool>,
+    pub shares_actions: SinceFormat<2, bool>,
     /// If true, badges can be read without a token.
-    pub public_badges: Added<2, bool>,
-    pub checks: Added<3, Checks>,
-    pub trust: Added<3, TrustSettings>,
+    pub public_badges: SinceFormat<2, bool>,
+    pub checks: SinceFormat<3, CheckSettings>,
+    pub trust: SinceFormat<3, TrustSettings>,
     /// If true, the repository stays the same, even if its URL seems to lead to another one.
-    pub renamed: Added<3, bool>,
+    pub renamed: SinceFormat<3, bool>,
     /// The version that some of these values were copied from. Refused if the repository has changed
     /// since. None if nothing was copied.
-    pub over: Option<Fence>,
+    pub expected_version: Option<Fence>,
 }
 
 impl PutRepo {
@@ -68,7 +68,7 @@ impl PutRepo {
             checks,
             trust,
             renamed,
-            over,
+            expected_version: over,
         }
     }
 }
@@ -77,7 +77,10 @@ impl ApplyCommand for PutRepo {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if *self.trust != TrustSettings::default() || *self.renamed || *self.checks != Checks::default() {
+        if *self.trust != TrustSettings::default()
+            || *self.renamed
+            || *self.checks != CheckSettings::default()
+        {
             Release::THIRD
         } else if *self.docker || *self.shares_actions || *self.public_badges {
             Release::SECOND
@@ -107,7 +110,7 @@ impl ApplyCommand for PutRepo {
             checks: self.checks,
             trust: self.trust.clone(),
         };
-        context.put_repo(self.id, repo, self.over, *self.renamed)
+        context.put_repo(self.id, repo, self.expected_version, *self.renamed)
     }
 }
 
@@ -141,8 +144,10 @@ impl ApplyContext<'_> {
             return Err(invalid("clone_url", "1 to 2048 bytes are allowed"));
         }
         let clone = match &new.access.clone {
-            CloneAs::Nobody => None,
-            CloneAs::Token(sealed) | CloneAs::Key(sealed) => Some(("clone credential", sealed)),
+            CloneCredential::Nobody => None,
+            CloneCredential::Token(sealed) | CloneCredential::Key(sealed) => {
+                Some(("clone credential", sealed))
+            }
         };
         let status = new.access.status.as_ref().map(|status| ("status token", &status.token));
         for (field, sealed) in

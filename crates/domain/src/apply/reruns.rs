@@ -8,8 +8,8 @@ use super::rerun_plan::{RerunAction, RerunScope};
 use super::runs::{RerunSource, RunOrigin};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
-    Added, Authority, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal,
-    Release, Reply, Right, Run, RunId, SpecBytes, limits,
+    Authority, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal, Release,
+    Reply, Right, Run, RunId, SinceFormat, SpecBytes, limits,
 };
 
 /// Runs the same jobs again as a new run.
@@ -178,7 +178,7 @@ impl ApplyContext<'_> {
     }
 
     /// Why a job was skipped from the beginning. Empty for all other jobs.
-    fn skip_reason(&self, id: JobId, job: &Job) -> Added<2, String> {
+    fn skip_reason(&self, id: JobId, job: &Job) -> SinceFormat<2, String> {
         let reason = self.state.reasons.get(&id).filter(|_| job.condition == Condition::Never);
         reason.map(ToString::to_string).unwrap_or_default().into()
     }

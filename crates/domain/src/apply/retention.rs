@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{AttemptId, Authority, Changed, JobId, Reply, RunChange, RunId};
+use crate::{AttemptId, Authority, ChangeSubject, JobId, Reply, RunChange, RunId};
 
 /// Removes finished runs that are past retention, with their jobs, attempts, specifications and keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl ApplyContext<'_> {
     fn forget_run(&mut self, id: RunId) {
         self.state.remove_artifacts(id, |_, _| true);
         let Some(run) = self.state.runs.remove(&id) else { return };
-        self.record_change(Changed::Run { run: id, repo: run.repo, how: RunChange::Removed });
+        self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Removed });
         for index in 0..run.jobs {
             let job_id = JobId { run: id, index };
             let Some(job) = self.state.jobs.remove(&job_id) else { continue };

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::{
-    Authority, Claimant, ClusterState, Hold, Job, JobChange, JobId, JobState, Outcome, Reply, RepoId, Review,
-    Right, Run, RunId, TokenId, shared_str,
+    Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Reply,
+    RepoId, Review, Right, Run, RunId, TokenId, shared_str,
 };
 
 /// Approves or rejects a job that waits for a review. A rejected job fails. Refused if the job does not
@@ -25,7 +25,7 @@ impl ApplyCommand for ReviewJob {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { job: id, approve, ref sender } = *self;
         let job = context.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
-        if context.state.hold(id) != Some(Hold::Review) || job.state != JobState::Held {
+        if context.state.hold_reason(id) != Some(HoldReason::Review) || job.state != JobState::Held {
             return Err(wrong_state(format!("job {id}"), job.state.as_str(), "reviewing it"));
         }
         if sender.is_empty() {
@@ -71,7 +71,7 @@ impl ApplyContext<'_> {
     /// Lets jobs begin that no longer need a review.
     pub(super) fn release_reviewed_jobs(&mut self) {
         let open = self.state.reviews.iter().filter(|(_, review)| review.is_open());
-        let free = open.filter(|(id, _)| self.state.hold(**id) != Some(Hold::Review));
+        let free = open.filter(|(id, _)| self.state.hold_reason(**id) != Some(HoldReason::Review));
         let runs: Vec<RunId> = free.map(|(id, _)| id.run).collect();
         self.runs_to_settle.extend(runs);
     }
@@ -80,13 +80,15 @@ impl ApplyContext<'_> {
     pub(super) fn hold_unreviewed(&mut self, repo: RepoId) {
         let queued = self.state.queue.iter().map(|(key, ())| key.job);
         let of_repo = |id: &JobId| self.state.runs.get(&id.run).is_some_and(|run| run.repo == Some(repo));
-        let jobs: Vec<_> =
-            queued.filter(of_repo).filter(|id| self.state.hold(*id) == Some(Hold::Review)).collect();
+        let jobs: Vec<_> = queued
+            .filter(of_repo)
+            .filter(|id| self.state.hold_reason(*id) == Some(HoldReason::Review))
+            .collect();
         for id in jobs {
             self.move_job(id, JobState::Held);
             self.ask_for_review(id);
             if let Some(of) = self.state.jobs.get(&id).and_then(|job| job.concurrency.clone()) {
-                self.leave_group(Claimant { run: id.run, job: Some(id.index) }, &of);
+                self.leave_group(GroupMember { run: id.run, job: Some(id.index) }, &of);
             }
             self.runs_to_settle.push(id.run);
         }

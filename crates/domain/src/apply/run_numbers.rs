@@ -8,7 +8,7 @@ use crate::{ClusterState, FirstRun, RepoId, Run, RunId, RunKey, shared_str};
 impl Run {
     /// The run's number among the runs of its workflow.
     #[must_use]
-    pub fn number_of_workflow(&self) -> u64 {
+    pub fn workflow_run_number(&self) -> u64 {
         if *self.counted == 0 { self.number } else { *self.counted }
     }
 
@@ -45,7 +45,7 @@ impl ClusterState {
 
     /// The number that the next run of a workflow gets among the runs of that workflow.
     #[must_use]
-    pub fn next_of_workflow(&self, repo: RepoId, path: &str) -> u64 {
+    pub fn next_workflow_run_number(&self, repo: RepoId, path: &str) -> u64 {
         let last = |path| self.workflow_runs.get(&(repo, shared_str(path))).copied();
         last(path).or_else(|| last("")).unwrap_or(0) + 1
     }
@@ -83,7 +83,7 @@ impl ApplyContext<'_> {
         if let Some(first) = self.state.first_runs.get(&id).copied().filter(|_| self.has_release_0_3()) {
             self.state.runs.update(&id, |run| run.counted = first.number.into());
         } else if self.has_release_0_2() && !path.is_empty() && self.state.repos.contains(&repo) {
-            let number = self.state.next_of_workflow(repo, &path);
+            let number = self.state.next_workflow_run_number(repo, &path);
             self.state.workflow_runs.insert((repo, path), number);
             self.state.runs.update(&id, |run| run.counted = number.into());
         }

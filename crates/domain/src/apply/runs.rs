@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::rerun_plan::RerunAction;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, truncate_reason};
 use crate::{
-    Authority, Changed, ClusterState, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition, JobId,
-    JobState, KeyTarget, NewJob, NewRun, Refusal, Release, Reply, RepoId, Right, Run, RunChange, RunId,
-    RunKind, Sizing, SpecBytes, TokenId, limits, shared_list, shared_str,
+    Authority, ChangeSubject, ClusterState, DeliveryId, Event, EventKind, Job, JobChange, JobDefinition,
+    JobId, JobState, KeyTarget, NewJob, NewRun, Refusal, Release, Reply, RepoId, Right, Run, RunChange,
+    RunId, RunKind, Sizing, SpecBytes, TokenId, limits, shared_list, shared_str,
 };
 
 /// Submits an ad hoc run.
@@ -70,7 +70,7 @@ impl ApplyCommand for SubmitRun {
             context.remember_key(stored_key, KeyTarget::Run(run.id), digest);
         }
         let number = context.take_number(None);
-        let event = Arc::new(Event { sender: sender.to_owned(), ..Event::of(EventKind::AdHoc) });
+        let event = Arc::new(Event { sender: sender.to_owned(), ..Event::new(EventKind::AdHoc) });
         context.create_run(
             run,
             RunOrigin { repo: None, number, delivery: None, rerun_of: None, event, by: None },
@@ -127,7 +127,7 @@ impl ApplyContext<'_> {
         };
         let run = Run { number: origin.number, open_jobs: jobs, created_at: now, ..Run::new(kind) };
         self.state.put_run(new.id, run);
-        self.record_change(Changed::Run { run: new.id, repo: origin.repo, how: RunChange::Created });
+        self.record_change(ChangeSubject::Run { run: new.id, repo: origin.repo, how: RunChange::Created });
         self.assign_workflow_run_number(new.id);
         if let Some(by) = origin.by.filter(|_| self.has_release_0_2()) {
             self.state.askers.insert(new.id, by);

@@ -50,7 +50,7 @@ impl ClusterState {
     /// Members that have not announced this key. Includes lost nodes, because they can come back, and nodes
     /// that have joined but not registered yet.
     #[must_use]
-    pub fn nodes_without(&self, key: KeyId) -> BTreeSet<NodeId> {
+    pub fn nodes_without_key(&self, key: KeyId) -> BTreeSet<NodeId> {
         let registered = self.nodes.iter().map(|(id, _)| *id);
         let members = registered.chain(self.admitted.iter().map(|(id, _)| *id));
         members.filter(|id| !self.keys_of(*id).contains(&key)).collect()

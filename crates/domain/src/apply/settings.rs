@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
-use crate::settings::{Difference, Kind, Setting, Value, Values};
+use crate::settings::{Difference, Setting, SettingType, Value, Values};
 use crate::{Authority, ClusterState, NodeId, Reply};
 
 /// Leaves room for the settings of later releases.
@@ -60,30 +60,30 @@ impl ApplyCommand for AdoptSettings {
 impl ClusterState {
     /// The value that the cluster has adopted. If there is none, a node uses its own.
     #[must_use]
-    pub fn agreed<T: Kind>(&self, setting: &Setting<T>) -> Option<T> {
+    pub fn agreed_setting<T: SettingType>(&self, setting: &Setting<T>) -> Option<T> {
         T::from_value(self.settings.get(&setting.name.into()).filter(|_| !self.has_one_member())?)
     }
 
     /// The largest value that is adopted or announced, or 0. Whatever deletes or demotes uses this, so that it does
     /// nothing that any member's configuration forbids.
     #[must_use]
-    pub fn largest(&self, setting: &Setting<u64>) -> u64 {
+    pub fn largest_setting(&self, setting: &Setting<u64>) -> u64 {
         let announced = self.announced_settings.iter().filter(|_| !self.has_one_member());
         let announced = announced.filter_map(|(_, values)| u64::from_value(values.get(setting.name)?));
-        announced.chain(self.agreed(setting)).max().unwrap_or(0)
+        announced.chain(self.agreed_setting(setting)).max().unwrap_or(0)
     }
 
     /// Whether data may be deleted because of this setting: only once all voters agree on it.
     #[must_use]
-    pub fn may_delete_by<T: Kind>(&self, setting: &Setting<T>) -> bool {
-        self.has_one_member() || self.agreed(setting).is_some()
+    pub fn may_delete_by<T: SettingType>(&self, setting: &Setting<T>) -> bool {
+        self.has_one_member() || self.agreed_setting(setting).is_some()
     }
 
     /// Whether a node has announced another value than the adopted one.
     #[must_use]
-    pub fn deviates<T: Kind + PartialEq>(&self, node: NodeId, setting: &Setting<T>) -> bool {
+    pub fn deviates<T: SettingType + PartialEq>(&self, node: NodeId, setting: &Setting<T>) -> bool {
         let own = self.announced_settings.get(&node).and_then(|all| T::from_value(all.get(setting.name)?));
-        own.zip(self.agreed(setting)).is_some_and(|(own, agreed)| own != agreed)
+        own.zip(self.agreed_setting(setting)).is_some_and(|(own, agreed)| own != agreed)
     }
 
     /// A single node has nobody to agree with, so its configuration applies at once.

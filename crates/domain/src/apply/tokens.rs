@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
-use crate::limits::{MAX_TOKEN_NAME_BYTES, MAX_TOKENS, SHOWN_EXPIRED_MILLIS};
+use crate::limits::{EXPIRED_TOKEN_RETENTION_MILLIS, MAX_TOKEN_NAME_BYTES, MAX_TOKENS};
 use crate::{Authority, Refusal, Reply, Right, Timestamp, Token, TokenId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,8 +81,9 @@ impl ApplyContext<'_> {
     /// a token is refused.
     fn forget_expired_tokens(&mut self) {
         let now = self.state.now;
-        let is_old =
-            |token: &Token| token.expires_at.is_some_and(|at| now.millis_since(at) > SHOWN_EXPIRED_MILLIS);
+        let is_old = |token: &Token| {
+            token.expires_at.is_some_and(|at| now.millis_since(at) > EXPIRED_TOKEN_RETENTION_MILLIS)
+        };
         let old: Vec<_> =
             self.state.tokens.iter().filter(|(_, token)| is_old(token)).map(|(id, _)| *id).collect();
         for id in old {

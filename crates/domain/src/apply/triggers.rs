@@ -53,7 +53,7 @@ impl ApplyCommand for Tick {
             sender: "schedule".to_owned(),
             title: cron.to_owned(),
             payload: schedule_payload(cron, zone),
-            ..Event::of(EventKind::Schedule)
+            ..Event::new(EventKind::Schedule)
         };
         let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
         let schedules = triggers.schedules.iter().map(moved).collect();
@@ -87,7 +87,7 @@ impl ApplyContext<'_> {
             let last = known.schedules.iter().find(same).map_or(now, |old| old.last);
             Schedule { last, ..new.clone() }
         });
-        let follows = new.follows.iter().take(limits::MAX_FOLLOWERS).cloned().collect();
+        let follows = new.follows.iter().take(limits::MAX_WORKFLOW_RUN_TRIGGERS).cloned().collect();
         let workflows = WorkflowSummary::within_limits(new.workflows.to_vec()).into();
         let triggers =
             Triggers { schedules: schedules.collect(), follows, workflows, read_by, ..new.clone() };
@@ -102,14 +102,14 @@ impl ApplyContext<'_> {
         let Some((repo, triggers)) = run.repo.and_then(|id| Some((id, self.state.triggers.get(&id)?))) else {
             return;
         };
-        if self.workflow_run_depth(run_id) >= limits::MAX_FOLLOWING {
+        if self.workflow_run_depth(run_id) >= limits::MAX_WORKFLOW_RUN_DEPTH {
             return;
         }
         let (name, path) = (Arc::clone(&run.name), Arc::clone(&run.path));
         // The expansion checks the pattern, so any workflow matches here. No workflow follows itself through
         // a pattern.
-        let any = |one: &crate::Follow| self.has_release_0_2() && *one.path != *path;
-        let wanted = |one: &&crate::Follow| {
+        let any = |one: &crate::WorkflowRunTrigger| self.has_release_0_2() && *one.path != *path;
+        let wanted = |one: &&crate::WorkflowRunTrigger| {
             let asked = if outcome.is_some() { one.completed } else { one.requested };
             let is_of = |workflow: &String| **workflow == *name || workflow == ANY_WORKFLOW && any(one);
             asked && one.workflows.iter().any(is_of)
@@ -128,7 +128,7 @@ impl ApplyContext<'_> {
                 "{{\"action\":\"{}\"}}",
                 if outcome.is_some() { "completed" } else { "requested" }
             ),
-            ..Event::of(EventKind::WorkflowRun)
+            ..Event::new(EventKind::WorkflowRun)
         };
         for (number, path) in paths.iter().enumerate() {
             // Derived from the run's id, so that every node computes the same delivery id. An id begins with
@@ -143,7 +143,7 @@ impl ApplyContext<'_> {
 
     fn workflow_run_depth(&self, run: RunId) -> usize {
         let cause = |run: &RunId| self.state.runs.get(run).and_then(|run| run.event.cause);
-        std::iter::successors(cause(&run), cause).take(limits::MAX_FOLLOWING).count()
+        std::iter::successors(cause(&run), cause).take(limits::MAX_WORKFLOW_RUN_DEPTH).count()
     }
 }
 
@@ -160,7 +160,7 @@ impl ClusterState {
     /// Whether a workflow of the default branch listens for events of this kind and activity type. None if that
     /// is not known: the branch was not pushed yet, or its last push is still being read.
     #[must_use]
-    pub fn listens(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
+    pub fn has_listener(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
         let triggers = self.triggers.get(&repo)?;
         let events = triggers.events.as_ref()?;
         let is_changing = self.pending_deliveries.iter().any(|(id, ())| {

@@ -68,7 +68,7 @@ impl ApplyContext<'_> {
         if total > max {
             return Err(invalid("jobs", format!("{total} jobs with those of this one, the limit is {max}")));
         }
-        self.validate(&NewRun::of(id.run, "", jobs.to_vec(), specs.to_vec()))?;
+        self.validate(&NewRun::new(id.run, "", jobs.to_vec(), specs.to_vec()))?;
         self.state.check_open_limits(run.repo, jobs.len().saturating_sub(1))?;
         let contexts = jobs.iter().map(|job| job.contexts.len()).sum::<usize>();
         let bytes = contexts + self.spec_bytes(id, specs);

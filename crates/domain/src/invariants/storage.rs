@@ -8,7 +8,7 @@ use crate::{ClusterState, CopyLocation};
 /// O-1: `copies` lists exactly the blobs in use, with the number of their uses. No copy is on a removed node.
 pub(super) fn copies_match_used_blobs(state: &ClusterState) -> Check {
     let mut used = BTreeMap::new();
-    for blob in state.used_blobs().filter(|_| state.keeps_copies()) {
+    for blob in state.used_blobs().filter(|_| state.replicates_blobs()) {
         *used.entry(blob.digest).or_insert(0_u32) += 1;
     }
     let listed: BTreeMap<_, _> = state.copies.iter().map(|(digest, copies)| (*digest, copies.uses)).collect();
@@ -54,7 +54,7 @@ pub(super) fn output_belongs_to_attempts(state: &ClusterState) -> Check {
 /// O-3: the log of an open attempt has a second node that is not lost, if there is such a node.
 pub(super) fn open_logs_have_a_follower(state: &ClusterState) -> Check {
     for (id, attempt) in
-        state.attempts.iter().filter(|(_, one)| state.keeps_copies() && one.outcome.is_none())
+        state.attempts.iter().filter(|(_, one)| state.replicates_blobs() && one.outcome.is_none())
     {
         let second = state.open_logs.get(id).copied().flatten();
         let is_right = match second {

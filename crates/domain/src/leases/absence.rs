@@ -9,16 +9,16 @@ use crate::NodeId;
 
 /// Travels between nodes. Append-only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Absence {
+pub enum Unavailability {
     Silent,
     /// It cannot work, has no usable lease, or the cluster does not know its traits.
     NoOffer,
     Resting,
 }
 
-pub type Absences = BTreeMap<NodeId, Absence>;
+pub type UnavailableNodes = BTreeMap<NodeId, Unavailability>;
 
-impl fmt::Display for Absence {
+impl fmt::Display for Unavailability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Silent => "the leader has not heard from it recently",

@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{AttemptId, BootId, ClusterState, Fence, Holding, JobState, NodeId};
+use crate::{AttemptId, BootId, ClusterState, Fence, HeldAttempt, JobState, NodeId};
 
 #[derive(Debug, Clone)]
 pub struct Heartbeat {
     pub node: NodeId,
     pub boot: BootId,
     /// When it arrived.
-    pub heard: Duration,
-    pub holdings: Vec<Holding>,
+    pub received_at: Duration,
+    pub holdings: Vec<HeldAttempt>,
     /// Free slots: attempts that the node could start in addition.
     pub slots: u16,
 }
@@ -27,7 +27,7 @@ pub enum Correction {
     Cancel(AttemptId, Fence),
 }
 
-fn attempt_of(holding: &Holding) -> AttemptId {
+fn attempt_of(holding: &HeldAttempt) -> AttemptId {
     AttemptId { job: holding.job, number: holding.number }
 }
 
@@ -35,7 +35,7 @@ impl Heartbeat {
     /// The requests that bring the node in line with the state, in case earlier ones were lost.
     #[must_use]
     pub fn corrections(&self, state: &ClusterState) -> Vec<Correction> {
-        let cancel = |holding: &Holding| Correction::Cancel(attempt_of(holding), holding.fence);
+        let cancel = |holding: &HeldAttempt| Correction::Cancel(attempt_of(holding), holding.fence);
         let (mut corrections, mut unwanted) = (Vec::new(), self.holdings.clone());
         for (holding, must_stop) in state.holdings(self.node) {
             unwanted.retain(|held| *held != holding);
@@ -52,12 +52,12 @@ impl Heartbeat {
 
 /// Placements that are missing from their node's heartbeats, each with the time it was first missed.
 #[derive(Debug, Default)]
-pub struct Unheld(BTreeMap<(AttemptId, Fence, BootId), Duration>);
+pub struct UnacknowledgedPlacements(BTreeMap<(AttemptId, Fence, BootId), Duration>);
 
-impl Unheld {
+impl UnacknowledgedPlacements {
     /// Compares the state with the last heartbeats. Returns the placements to take back: those missing from a
     /// heartbeat that arrived at least `acknowledge` after the placement was first found missing.
-    pub fn look(
+    pub fn find_overdue(
         &mut self,
         now: Duration,
         acknowledge: Duration,
@@ -65,9 +65,9 @@ impl Unheld {
         heartbeats: &[Arc<Heartbeat>],
     ) -> Vec<(NodeId, AttemptId, Fence)> {
         let (mut still, mut late) = (BTreeMap::new(), Vec::new());
-        for Heartbeat { node, boot, heard, holdings, .. } in heartbeats.iter().map(Arc::as_ref) {
+        for Heartbeat { node, boot, received_at: heard, holdings, .. } in heartbeats.iter().map(Arc::as_ref) {
             for (id, job) in state.held_jobs(*node).filter(|(_, job)| job.state == JobState::Placed) {
-                if holdings.contains(&Holding { job: id, number: job.attempts, fence: job.fence }) {
+                if holdings.contains(&HeldAttempt { job: id, number: job.attempts, fence: job.fence }) {
                     continue;
                 }
                 let key = (job.attempt_id(id), job.fence, *boot);

@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use absence::{Absence, Absences};
+pub use absence::{Unavailability, UnavailableNodes};
 use cooldown::Cooldown;
-pub use holdings::{Correction, Heartbeat, Unheld};
+pub use holdings::{Correction, Heartbeat, UnacknowledgedPlacements};
 
 use crate::{BootId, ClusterState, Effect, EndReservation, Node, NodeId, Outcome, Plan};
 
@@ -55,7 +55,7 @@ struct Lease {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NotRenewed {
+pub enum RenewError {
     /// The lease has expired, and the node is about to be lost.
     Expired,
     /// This node may no longer lead.
@@ -89,14 +89,14 @@ impl LeaseTable {
     }
 
     /// Renews the lease of a registered node. Returns how long it lasts from the arrival of the heartbeat.
-    pub fn renew(&mut self, heartbeat: Heartbeat) -> Result<Duration, NotRenewed> {
-        let Heartbeat { node, boot, heard: now, .. } = heartbeat;
+    pub fn renew(&mut self, heartbeat: Heartbeat) -> Result<Duration, RenewError> {
+        let Heartbeat { node, boot, received_at: now, .. } = heartbeat;
         if self.leases.get(&node).is_some_and(|lease| lease.boot == boot && lease.expires <= now) {
-            return Err(NotRenewed::Expired);
+            return Err(RenewError::Expired);
         }
         let granted = self.duration.saturating_sub(now.saturating_sub(self.confirmed));
         if granted.is_zero() {
-            return Err(NotRenewed::NotLeader);
+            return Err(RenewError::NotLeader);
         }
         // The leader counts the full time from now, so the lease never ends earlier here than on the node.
         let lease = Lease { boot, expires: now + self.duration, heartbeat: Some(Arc::new(heartbeat)) };
@@ -160,22 +160,25 @@ impl LeaseTable {
 
     /// Why each other node is no candidate. Leaves out lost nodes.
     #[must_use]
-    pub fn absences(&self, state: &ClusterState, now: Duration) -> Absences {
+    pub fn absences(&self, state: &ClusterState, now: Duration) -> UnavailableNodes {
         let heartbeats: BTreeMap<_, _> = self.valid_heartbeats(now).map(|it| (it.node, it)).collect();
         let absences = state.nodes.iter().filter(|(_, node)| !node.lost).filter_map(|(id, node)| {
-            let Some(heartbeat) = heartbeats.get(id) else { return Some((*id, Absence::Silent)) };
+            let Some(heartbeat) = heartbeats.get(id) else { return Some((*id, Unavailability::Silent)) };
             Some((*id, self.absence(node, heartbeat, now)?))
         });
         absences.collect()
     }
 
-    fn absence(&self, node: &Node, heartbeat: &Heartbeat, now: Duration) -> Option<Absence> {
-        if node.boot != heartbeat.boot || now >= heartbeat.heard + self.silence_timeout() {
-            Some(Absence::Silent)
+    fn absence(&self, node: &Node, heartbeat: &Heartbeat, now: Duration) -> Option<Unavailability> {
+        if node.boot != heartbeat.boot || now >= heartbeat.received_at + self.silence_timeout() {
+            Some(Unavailability::Silent)
         } else if usize::from(heartbeat.slots) + heartbeat.holdings.len() < node.capacity.slots.into() {
-            Some(Absence::NoOffer)
+            Some(Unavailability::NoOffer)
         } else {
-            self.cooldowns.get(&heartbeat.node).filter(|rest| rest.until > now).map(|_| Absence::Resting)
+            self.cooldowns
+                .get(&heartbeat.node)
+                .filter(|rest| rest.until > now)
+                .map(|_| Unavailability::Resting)
         }
     }
 
@@ -199,7 +202,7 @@ impl LeaseTable {
     }
 
     /// The reservations to end. A node can keep its lease and yet take no jobs, for example while its disk is full.
-    pub fn stranded(&mut self, state: &ClusterState, now: Duration) -> Vec<EndReservation> {
+    pub fn stranded_reservations(&mut self, state: &ClusterState, now: Duration) -> Vec<EndReservation> {
         let before = std::mem::take(&mut self.absent);
         if state.reservations.is_empty() {
             return Vec::new();
@@ -217,19 +220,19 @@ impl LeaseTable {
     }
 
     /// Records that a node lost or did not start an attempt. Returns how long it is no candidate.
-    pub fn rest(&mut self, node: NodeId, now: Duration) -> Duration {
+    pub fn start_cooldown(&mut self, node: NodeId, now: Duration) -> Duration {
         self.cooldowns.entry(node).or_default().add_loss(now)
     }
 
     /// Starts or resets a node's cooldown when an attempt ends. Returns the node and the length of a new cooldown.
-    pub fn notice(
+    pub fn observe_effect(
         &mut self,
         state: &ClusterState,
         effect: &Effect,
         now: Duration,
     ) -> Option<(NodeId, Duration)> {
         match effect {
-            Effect::AttemptLost { node } => Some((*node, self.rest(*node, now))),
+            Effect::AttemptLost { node } => Some((*node, self.start_cooldown(*node, now))),
             Effect::JobFinished { job, outcome }
                 if *outcome != Outcome::Lost && !self.cooldowns.is_empty() =>
             {

@@ -22,7 +22,7 @@ pub struct ActionSource {
 impl ActionSource {
     /// The repository and its ref, as in the workflow.
     #[must_use]
-    pub fn place(&self) -> String {
+    pub fn reference(&self) -> String {
         format!("{}@{}", self.repository, self.git_ref)
     }
 
@@ -44,10 +44,10 @@ pub struct Program {
     /// Includes the defaults. May contain expressions.
     pub inputs: Variables,
     pub runtime: Runtime,
-    pub pre: Hook,
+    pub pre: ActionHook,
     /// A file of the action, or the entrypoint of its container. Empty for the image's own entrypoint.
     pub main: String,
-    pub post: Hook,
+    pub post: ActionHook,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +68,7 @@ pub enum Runtime {
 
 /// An action's `pre` or `post` program.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hook {
+pub struct ActionHook {
     /// As [`Program::main`]. Empty if there is nothing to do.
     pub program: String,
     /// An expression without `${{ }}`. Empty means `always()`.
@@ -85,7 +85,7 @@ pub struct PinnedAction {
 
 /// What is needed to read a step's action when the step is reached.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LateAction {
+pub enum DeferredAction {
     /// `uses: ./PATH`. Earlier steps may have written, changed or moved it.
     InWorkspace {
         /// The action's directory. Empty for the workspace itself.

@@ -31,7 +31,7 @@ pub struct Attempt {
 /// A notice, warning or error that a job reports for a place in the sources.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Annotation {
-    pub level: Level,
+    pub level: AnnotationLevel,
     pub message: String,
     /// Empty if there is none.
     pub title: String,
@@ -46,13 +46,13 @@ pub struct Annotation {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Level {
+pub enum AnnotationLevel {
     Notice,
     Warning,
     Error,
 }
 
-impl Level {
+impl AnnotationLevel {
     /// The name used in workflow commands and in the API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -95,7 +95,7 @@ pub struct Artifact {
 
 /// An attempt that a node holds, or is expected to hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Holding {
+pub struct HeldAttempt {
     pub job: JobId,
     /// Attempt number.
     pub number: u16,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Artifact, AttemptId, CacheEntry, LogIndex, NodeId, Timestamp};
+use crate::{Artifact, AttemptId, CacheEntry, LogIndex, NodeId, SinceFormat, Timestamp};
 
 /// A SHA-256.
 pub type Digest = [u8; 32];
@@ -35,7 +35,7 @@ pub struct Copies {
     /// How many logs, artifacts and caches refer to the blob.
     pub uses: u32,
     /// All copies are gone, and an administrator has acknowledged the loss.
-    pub forgotten: Added<3, bool>,
+    pub forgotten: SinceFormat<3, bool>,
 }
 
 /// The log of an ended attempt, compressed and indexed.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, NodeId, RepoId, Timestamp, TrustLevel};
+use crate::{NodeId, RepoId, SinceFormat, Timestamp, TrustLevel};
 
 /// Identifies a cache: repository, scope, key and version.
 pub type CacheId = (RepoId, Arc<str>, Arc<str>, [u8; 32]);
@@ -27,7 +27,7 @@ pub struct CacheEntry {
     pub created_at: Timestamp,
     pub used_at: Timestamp,
     /// The level of the run that saved it. None before release 0.3.
-    pub trust: Added<3, Option<TrustLevel>>,
+    pub trust: SinceFormat<3, Option<TrustLevel>>,
 }
 
 impl CacheEntry {
@@ -57,7 +57,7 @@ pub enum CacheMode {
 
 impl CacheMode {
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         [Self::None, Self::Read, Self::WriteOnly, Self::Write].into_iter().find(|mode| mode.as_str() == name)
     }
 
@@ -83,7 +83,7 @@ impl CacheMode {
 
     /// What both modes allow.
     #[must_use]
-    pub fn within(self, other: Self) -> Self {
+    pub fn intersect(self, other: Self) -> Self {
         match (self.restores() && other.restores(), self.saves() && other.saves()) {
             (false, false) => Self::None,
             (true, false) => Self::Read,

@@ -11,16 +11,16 @@ pub type GroupId = (RepoId, Arc<str>);
 
 /// A run or a job that is in a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Claimant {
+pub struct GroupMember {
     pub run: RunId,
     /// Index of the job. None for the run as a whole.
     pub job: Option<u16>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Group {
+pub struct ConcurrencyGroup {
     /// The one whose turn it is.
-    pub holder: Claimant,
+    pub holder: GroupMember,
     /// The others, in the order in which they get their turn.
-    pub waiting: Arc<[Claimant]>,
+    pub waiting: Arc<[GroupMember]>,
 }

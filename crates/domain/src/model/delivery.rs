@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, DeliveryId, Event, Fence, LogIndex, NodeId, RepoId, RunId, Timestamp, TokenId};
+use crate::{DeliveryId, Event, Fence, LogIndex, NodeId, RepoId, RunId, SinceFormat, Timestamp, TokenId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum DeliveryState {
@@ -53,9 +53,9 @@ pub struct Delivery {
     pub state: DeliveryState,
     /// Index of the entry that accepted the delivery. The runs of a repository follow this order. 0 for
     /// deliveries of the first release.
-    pub accepted: Added<2, LogIndex>,
+    pub accepted: SinceFormat<2, LogIndex>,
     /// The API token of the person who asked for it, if someone did.
-    pub by: Added<2, Option<TokenId>>,
+    pub by: SinceFormat<2, Option<TokenId>>,
 }
 
 /// What a remembered key identifies.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Timestamp};
+use crate::{SinceFormat, Timestamp};
 
 /// An environment of a repository. An environment that nobody registered requires nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -16,11 +16,11 @@ pub struct Environment {
     /// When the environment was registered or last changed.
     pub changed_at: Timestamp,
     /// If true, nobody can approve the jobs of a run that they asked for.
-    pub prevent_self_review: Added<2, bool>,
+    pub prevent_self_review: SinceFormat<2, bool>,
     /// Patterns of the refs whose runs may use it. Empty for all.
-    pub refs: Added<3, Vec<String>>,
+    pub refs: SinceFormat<3, Vec<String>>,
     /// How long its jobs wait once they are ready.
-    pub wait_seconds: Added<3, u32>,
+    pub wait_seconds: SinceFormat<3, u32>,
 }
 
 /// A job's review for its environment.

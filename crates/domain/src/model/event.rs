@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Release, Verified};
+use crate::{Release, SinceFormat, VerifiedFacts};
 
 /// The normalised event of a delivery.
 #[allow(clippy::derived_hash_with_manual_eq, reason = "the equality below is the derived one, only quicker")]
@@ -33,11 +33,11 @@ pub struct Event {
     pub cause: Option<crate::RunId>,
     /// All that the forge sent: a JSON object as a zlib stream, at most [`crate::limits::MAX_WHOLE_BYTES`].
     /// If set, `payload` is empty.
-    pub whole: Added<2, Arc<[u8]>>,
+    pub whole: SinceFormat<2, Arc<[u8]>>,
     /// What the jobs of a pull request build in place of `commit`, which stays its head. Found at expansion.
-    pub merge: Added<3, Option<Arc<Merge>>>,
+    pub merge: SinceFormat<3, Option<Arc<Merge>>>,
     /// Found at expansion. See [`Event::trust`].
-    pub verified: Added<3, Option<Arc<Verified>>>,
+    pub verified: SinceFormat<3, Option<Arc<VerifiedFacts>>>,
 }
 
 /// A pull request, merged into its base.
@@ -183,7 +183,7 @@ impl Event {
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
         if release < Release::SECOND {
-            self.whole = Added::default();
+            self.whole = SinceFormat::default();
         } else if !self.whole.is_empty() {
             self.payload.clear();
         }
@@ -192,7 +192,7 @@ impl Event {
 
     /// An event of this kind, with all other fields empty.
     #[must_use]
-    pub fn of(kind: EventKind) -> Self {
+    pub fn new(kind: EventKind) -> Self {
         Self {
             kind,
             git_ref: String::new(),
@@ -204,15 +204,15 @@ impl Event {
             from_fork: false,
             base_ref: String::new(),
             cause: None,
-            whole: Added::default(),
-            merge: Added::default(),
-            verified: Added::default(),
+            whole: SinceFormat::default(),
+            merge: SinceFormat::default(),
+            verified: SinceFormat::default(),
         }
     }
 
     /// The ref and the commit that jobs build.
     #[must_use]
-    pub fn built(&self) -> (&str, &str) {
+    pub fn ref_and_commit(&self) -> (&str, &str) {
         match &*self.merge {
             Some(merge) => (&merge.git_ref, &merge.commit),
             None => (&self.git_ref, &self.commit),
@@ -223,7 +223,7 @@ impl Event {
 impl EventKind {
     /// The kind with this name.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
     }
 
@@ -236,13 +236,13 @@ impl EventKind {
     /// Whether its runs use the workflow files and the last commit of the default branch, so that nothing in
     /// the event can choose what runs.
     #[must_use]
-    pub fn is_of_default_branch(self) -> bool {
+    pub fn builds_default_branch(self) -> bool {
         self.build_target() == BuildTarget::DefaultBranch
     }
 
     /// Whether its runs build the commits of a pull request.
     #[must_use]
-    pub fn is_of_pull_request(self) -> bool {
+    pub fn builds_pull_request(self) -> bool {
         self.build_target() == BuildTarget::PullRequest
     }
 
@@ -294,7 +294,7 @@ mod tests {
     #[test]
     fn each_kind_has_a_name_of_its_own_and_keeps_its_number() {
         for (number, kind) in EventKind::ALL.iter().enumerate() {
-            assert_eq!((*kind as usize, EventKind::named(kind.as_str())), (number, Some(*kind)));
+            assert_eq!((*kind as usize, EventKind::from_name(kind.as_str())), (number, Some(*kind)));
         }
         assert_eq!((EventKind::WorkflowRun as u8, EventKind::ProjectColumn as u8), (6, 34));
         assert_eq!(EventKind::WorkflowRun.since(), Release::FIRST);

@@ -10,8 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::split_record::split_record;
 use crate::queue::NO_REQUIREMENTS;
 use crate::{
-    Added, AttemptId, Concurrency, Condition, Fence, JobForm, JobId, Labels, NodeId, Outcome, Requirements,
-    Resources, Retry, Sizing, Timestamp,
+    AttemptId, Concurrency, Condition, Fence, JobForm, JobId, Labels, NodeId, Outcome, Requirements,
+    Resources, Retry, SinceFormat, Sizing, Timestamp,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -109,10 +109,10 @@ split_record! {
     own finished_at: Timestamp,
     /// Indices of the needed jobs within the run.
     shared needs: Arc<[u16]>,
-    shared requirements: Added<2, Option<Arc<Requirements>>>,
+    shared requirements: SinceFormat<2, Option<Arc<Requirements>>>,
     /// See [`crate::NewJob::image`].
-    shared image: Added<2, Option<Arc<str>>>,
-    shared sizing: Added<3, Sizing>,
+    shared image: SinceFormat<2, Option<Arc<str>>>,
+    shared sizing: SinceFormat<3, Sizing>,
 }
 
 impl JobDefinition {

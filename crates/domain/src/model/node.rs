@@ -24,7 +24,7 @@ pub struct Node {
     /// When the node ends the jobs that it still runs. None if it may finish them, or if `drain` is false.
     pub drain_until: Option<Timestamp>,
     /// Set if the current process is about to stop. No new jobs are placed until the node registers again.
-    pub leave: Option<Leave>,
+    pub leave: Option<ShutdownDrain>,
     /// The lease expired. Nothing is placed on the node until it registers again.
     pub lost: bool,
     /// Time of the last registration.
@@ -33,7 +33,7 @@ pub struct Node {
 
 /// A drain requested by a process that is about to stop. It ends when the node starts again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Leave {
+pub struct ShutdownDrain {
     /// The process that stops.
     pub boot: BootId,
     /// When the node ends the jobs that it still runs. None lets them finish.

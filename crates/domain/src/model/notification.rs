@@ -8,7 +8,7 @@ use crate::{DeliveryId, EventKind, LogIndex, Outcome, RepoId, RepoName, RunId, S
 
 /// Who is told about which runs.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Rule {
+pub struct NotificationRule {
     /// Empty for all repositories.
     pub repos: Vec<RepoName>,
     /// Patterns with `*`, `**` and a leading `!`. Empty for all branches and tags.
@@ -17,11 +17,11 @@ pub struct Rule {
     pub pull_requests: bool,
     pub on_failure: bool,
     pub on_recovery: bool,
-    pub target: Target,
+    pub target: NotificationTarget,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Target {
+pub enum NotificationTarget {
     Webhook {
         /// Scheme, host and port of the URL, for display.
         server: String,
@@ -37,7 +37,7 @@ pub enum Target {
 /// A rule with its delivery statistics.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RuleRecord {
-    pub rule: Rule,
+    pub rule: NotificationRule,
     /// When the receiver last accepted a message.
     pub last_sent_at: Option<Timestamp>,
     /// Stays after later successes, until the rule is replaced.
@@ -81,7 +81,7 @@ pub struct Notification {
 
 /// Comparable runs: a success after a failure in the same series is a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Series {
+pub struct RunSeries {
     pub repo: RepoId,
     pub path: String,
     pub git_ref: String,
@@ -90,7 +90,7 @@ pub struct Series {
     pub cron: String,
 }
 
-/// The latest run of a [`Series`] that succeeded or failed.
+/// The latest run of a [`RunSeries`] that succeeded or failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LatestResult {
     pub failed: bool,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Access, Added, Fence, Labels, RepoName, Sealed, Timestamp, TrustSettings};
+use crate::{Fence, ForgeAccess, Labels, RepoName, Sealed, SinceFormat, Timestamp, TrustSettings};
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Repo {
@@ -12,7 +12,7 @@ pub struct Repo {
     /// HMAC key of the repository's webhooks.
     pub webhook_secret: Sealed,
     /// Credentials for the forge and the git server.
-    pub access: Access,
+    pub access: ForgeAccess,
     /// If true, runs of pull requests from forks wait for an approval.
     pub approve_forks: bool,
     /// Added to the labels of each job.
@@ -23,18 +23,18 @@ pub struct Repo {
     /// Index of the last entry that registered or changed the repository.
     pub version: Fence,
     /// If true, each job gets a Docker engine of its own, and can become root on its node.
-    pub docker: Added<2, bool>,
+    pub docker: SinceFormat<2, bool>,
     /// If true, the repositories that `trust` lists may use its actions and workflows, also if it is private.
-    pub shares_actions: Added<2, bool>,
+    pub shares_actions: SinceFormat<2, bool>,
     /// If true, badges can be read without a token.
-    pub public_badges: Added<2, bool>,
-    pub checks: Added<3, Checks>,
-    pub trust: Added<3, TrustSettings>,
+    pub public_badges: SinceFormat<2, bool>,
+    pub checks: SinceFormat<3, CheckSettings>,
+    pub trust: SinceFormat<3, TrustSettings>,
 }
 
 /// What pull requests build, and which commit statuses the forge gets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Checks {
+pub struct CheckSettings {
     /// If true, a pull request is built as merged into its base. Otherwise its head is built.
     pub builds_merge: bool,
     /// If true, the statuses of a merge queue are named like those of pull requests.

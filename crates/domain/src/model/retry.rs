@@ -26,14 +26,14 @@ pub struct Retry {
 
 impl Default for Retry {
     fn default() -> Self {
-        Self::of_losses(limits::MAX_ATTEMPTS)
+        Self::only_on_loss(limits::MAX_ATTEMPTS)
     }
 }
 
 impl Retry {
     /// Retries only lost attempts, up to this many attempts in total.
     #[must_use]
-    pub fn of_losses(attempts: u16) -> Self {
+    pub fn only_on_loss(attempts: u16) -> Self {
         Self { attempts, backoff_seconds: 0, lost: true, failed: false, timed_out: false }
     }
 
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_job_waits_twice_as_long_each_time_and_never_longer_than_the_limit() {
-        let retry = Retry { backoff_seconds: 30, failed: true, ..Retry::of_losses(3) };
+        let retry = Retry { backoff_seconds: 30, failed: true, ..Retry::only_on_loss(3) };
         let waits: Vec<_> = (1..=9).map(|failures| retry.backoff_millis(failures) / 1000).collect();
         assert_eq!(waits, [30, 60, 120, 240, 480, 960, 1920, 3600, 3600]);
         assert_eq!(Retry::default().backoff_millis(3), 0);
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn only_requested_outcomes_are_retried_up_to_the_limit() {
-        let retry = Retry { timed_out: true, ..Retry::of_losses(2) };
+        let retry = Retry { timed_out: true, ..Retry::only_on_loss(2) };
         for (outcome, counted, again) in [
             (Outcome::TimedOut, 1, true),
             (Outcome::TimedOut, 2, false),

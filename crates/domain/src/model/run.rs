@@ -8,7 +8,7 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::split_record::split_record;
-use crate::{Added, Concurrency, DeliveryId, Event, Fence, Outcome, RepoId, RunId, Timestamp};
+use crate::{Concurrency, DeliveryId, Event, Fence, Outcome, RepoId, RunId, SinceFormat, Timestamp};
 
 split_record! {
     /// One run. The fields of its [`RunKind`] can be read as if they were its own.
@@ -53,10 +53,10 @@ split_record! {
     shared error: Option<Arc<str>>,
     /// Counts up from 1 for each workflow. 0 for runs of the first release, which counted only per
     /// repository.
-    own counted: Added<2, u64>,
+    own counted: SinceFormat<2, u64>,
     /// If true, its jobs see the run's id as a number, and their workspace at GitHub's path. False for ad hoc
     /// runs, and for runs from before release 0.3 and their reruns: such things must not change within a run.
-    shared is_like_github: Added<3, bool>,
+    shared is_like_github: SinceFormat<3, bool>,
 }
 
 /// The run that a rerun continues. Its jobs see this id and number, because earlier jobs may have put
@@ -69,12 +69,12 @@ pub struct FirstRun {
     /// The highest `github.run_attempt` of the run that is repeated.
     pub attempts: u32,
     /// The latest full rerun in this run's ancestry, including the run itself.
-    pub full_rerun: Added<3, Option<RunId>>,
+    pub full_rerun: SinceFormat<3, Option<RunId>>,
 }
 
 /// A commit status that the leader must send to the forge. A newer status of the same run replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Notice {
+pub struct PendingStatus {
     pub run: RunId,
     /// None while the run is not finished.
     pub outcome: Option<Outcome>,

@@ -26,15 +26,15 @@ impl std::fmt::Debug for Sealed {
 
 /// Credentials for a repository's forge and git server.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Access {
-    pub clone: CloneAs,
+pub struct ForgeAccess {
+    pub clone: CloneCredential,
     /// Where to send commit statuses. None sends no statuses.
     pub status: Option<StatusApi>,
 }
 
 /// The credentials for cloning a repository.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum CloneAs {
+pub enum CloneCredential {
     /// No credentials.
     #[default]
     Nobody,

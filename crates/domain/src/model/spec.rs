@@ -7,7 +7,8 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    ActionSource, Added, Labels, LateAction, PinnedAction, Program, Release, Requirements, Resources, Retry,
+    ActionSource, DeferredAction, Labels, PinnedAction, Program, Release, Requirements, Resources, Retry,
+    SinceFormat,
 };
 
 /// A proposed run, created by an expansion or by an ad hoc submit.
@@ -31,10 +32,10 @@ pub struct NewRun {
     /// failed.
     pub error: Option<String>,
     /// Warnings that do not keep the run from running. At most [`crate::limits::MAX_WARNINGS`] are kept.
-    pub warnings: Added<2, Vec<String>>,
+    pub warnings: SinceFormat<2, Vec<String>>,
     /// The actions of other repositories that its jobs use. At most [`crate::limits::MAX_PINNED_ACTIONS`] are
     /// kept.
-    pub actions: Added<2, Vec<PinnedAction>>,
+    pub actions: SinceFormat<2, Vec<PinnedAction>>,
 }
 
 impl NewJob {
@@ -59,10 +60,10 @@ impl NewJob {
             environment: None,
             contexts: String::new(),
             spec: 0,
-            skipped: Added::default(),
-            requirements: Added::default(),
-            image: Added::default(),
-            is_unsized: Added::default(),
+            skipped: SinceFormat::default(),
+            requirements: SinceFormat::default(),
+            image: SinceFormat::default(),
+            is_unsized: SinceFormat::default(),
         }
     }
 }
@@ -72,11 +73,11 @@ impl NewJob {
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
         if release < Release::SECOND {
-            self.skipped = Added::default();
-            self.image = Added::default();
+            self.skipped = SinceFormat::default();
+            self.image = SinceFormat::default();
         }
         if release < Release::THIRD {
-            self.is_unsized = Added::default();
+            self.is_unsized = SinceFormat::default();
         }
         self
     }
@@ -112,7 +113,7 @@ impl Verdict {
 impl NewRun {
     /// A run of these jobs, without a workflow file.
     #[must_use]
-    pub fn of(id: crate::RunId, name: &str, jobs: Vec<NewJob>, specs: Vec<SpecBytes>) -> Self {
+    pub fn new(id: crate::RunId, name: &str, jobs: Vec<NewJob>, specs: Vec<SpecBytes>) -> Self {
         Self {
             id,
             name: name.to_owned(),
@@ -122,8 +123,8 @@ impl NewRun {
             specs,
             concurrency: None,
             error: None,
-            warnings: Added::default(),
-            actions: Added::default(),
+            warnings: SinceFormat::default(),
+            actions: SinceFormat::default(),
         }
     }
 
@@ -139,8 +140,8 @@ impl NewRun {
             specs: Vec::new(),
             concurrency: None,
             error: Some(error),
-            warnings: Added::default(),
-            actions: Added::default(),
+            warnings: SinceFormat::default(),
+            actions: SinceFormat::default(),
         }
     }
 
@@ -151,8 +152,8 @@ impl NewRun {
             return Self { name: self.name, ..Self::failed(self.id, self.path, error) };
         }
         if release < Release::SECOND {
-            self.warnings = Added::default();
-            self.actions = Added::default();
+            self.warnings = SinceFormat::default();
+            self.actions = SinceFormat::default();
         }
         self.jobs = self.jobs.into_iter().map(|job| job.for_release(release)).collect();
         self
@@ -197,18 +198,18 @@ pub struct NewJob {
     /// Tells the job apart from others with the same specification. A JSON object of contexts (`matrix`,
     /// `strategy`, `inputs`). Empty if there are none.
     pub contexts: String,
-    /// Index of the encoded specification: a [`JobSpec`], a [`GroupSpec`] or an [`Undecided`], depending on
+    /// Index of the encoded specification: a [`JobSpec`], a [`GroupSpec`] or an [`UndecidedSpec`], depending on
     /// `form`.
     pub spec: u16,
     /// Why the job does not run, if that is known from the beginning. Its condition is then
     /// [`Condition::Never`].
-    pub skipped: Added<2, String>,
+    pub skipped: SinceFormat<2, String>,
     /// Created by [`Requirements::stored`].
-    pub requirements: Added<2, Option<Arc<Requirements>>>,
+    pub requirements: SinceFormat<2, Option<Arc<Requirements>>>,
     /// The job's image, if it is known before the job starts. Nodes that have it are preferred.
-    pub image: Added<2, Option<Arc<str>>>,
+    pub image: SinceFormat<2, Option<Arc<str>>>,
     /// If true, the job names neither CPUs nor memory. The queue's policy and its node then decide them.
-    pub is_unsized: Added<3, bool>,
+    pub is_unsized: SinceFormat<3, bool>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -400,9 +401,9 @@ pub struct StepSpec {
     /// If true, a failure of this step does not fail the job. `true`, `false` or a template. Empty means false.
     pub continue_on_error: String,
     /// If true, the next step starts at once, and this one's result counts where an [`Action::Wait`] names it.
-    pub background: Added<3, bool>,
+    pub background: SinceFormat<3, bool>,
     /// Set if the step may need another action than `action`, which is known only when the step is reached.
-    pub late: Added<3, Option<Box<LateAction>>>,
+    pub late: SinceFormat<3, Option<Box<DeferredAction>>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -419,10 +420,10 @@ pub enum Action {
     },
     /// An action that Troupe implements itself.
     Native {
-        what: Native,
+        what: BuiltinAction,
         with: Variables,
         /// The major version of the published action that it behaves like. 0 stands for version 4.
-        version: Added<3, u16>,
+        version: SinceFormat<3, u16>,
     },
     /// A container of its own for this step (`uses: docker://IMAGE`).
     Docker {
@@ -439,7 +440,7 @@ pub enum Action {
         steps: Vec<StepSpec>,
         outputs: Variables,
         /// None if the action is in the run's own repository.
-        source: Added<2, Option<ActionSource>>,
+        source: SinceFormat<2, Option<ActionSource>>,
     },
     /// An action that brings its own program. Only for clusters of the second release.
     Program(Box<Program>),
@@ -459,7 +460,7 @@ impl Default for Action {
 
 /// Actions that Troupe implements itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Native {
+pub enum BuiltinAction {
     Checkout,
     Cache,
     CacheRestore,
@@ -468,7 +469,7 @@ pub enum Native {
     DownloadArtifact,
 }
 
-impl Native {
+impl BuiltinAction {
     pub const ALL: [Self; 6] = [
         Self::Checkout,
         Self::Cache,
@@ -504,7 +505,7 @@ pub struct GroupSpec {
 
 /// The sources of an undecided job. The leader reads them again when it decides the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Undecided {
+pub struct UndecidedSpec {
     /// The workflow file that contains the job.
     pub path: String,
     /// Path and content of that file, and of all files that it calls or uses.

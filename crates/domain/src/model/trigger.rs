@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, EventKind, Fence, Release, Timestamp, WorkflowSummary};
+use crate::{EventKind, Fence, Release, SinceFormat, Timestamp, WorkflowSummary};
 
 /// The triggers on a repository's default branch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -13,13 +13,13 @@ pub struct Triggers {
     /// Full ref of the default branch.
     pub git_ref: String,
     pub schedules: Arc<[Schedule]>,
-    pub follows: Arc<[Follow]>,
+    pub follows: Arc<[WorkflowRunTrigger]>,
     /// The expansion that read these triggers. What an earlier expansion reads is outdated.
     pub read_by: Fence,
     /// All events for which a workflow listens. None if an earlier release read the triggers.
-    pub events: Added<2, Option<Events>>,
+    pub events: SinceFormat<2, Option<Events>>,
     /// The workflows, by path. Empty if an earlier release read the triggers.
-    pub workflows: Added<2, Arc<[WorkflowSummary]>>,
+    pub workflows: SinceFormat<2, Arc<[WorkflowSummary]>>,
 }
 
 /// Events, each with an activity type such as `opened`, or an empty one for all types.
@@ -30,8 +30,8 @@ impl Triggers {
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
         if release < Release::SECOND {
-            self.events = Added::default();
-            self.workflows = Added::default();
+            self.events = SinceFormat::default();
+            self.workflows = SinceFormat::default();
         }
         self
     }
@@ -50,13 +50,13 @@ pub struct Schedule {
     pub last: Timestamp,
 }
 
-/// An entry of [`Follow::workflows`] that stands for patterns. The workflow must then be asked about each
+/// An entry of [`WorkflowRunTrigger::workflows`] that stands for patterns. The workflow must then be asked about each
 /// run.
 pub const ANY_WORKFLOW: &str = "*";
 
 /// A workflow that follows the runs of other workflows.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Follow {
+pub struct WorkflowRunTrigger {
     /// Path of the workflow file.
     pub path: String,
     /// Names of the workflows to follow. Contains [`ANY_WORKFLOW`] if there are patterns.

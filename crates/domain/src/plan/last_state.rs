@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use crate::queue::Amount;
 use crate::table::Tree;
-use crate::{CacheEntry, CacheId, ClusterState, Contents, Node, NodeId, NodeTraits, Policy, QueueKey, Table};
+use crate::{
+    CacheEntry, CacheId, ClusterState, Node, NodeContents, NodeId, NodeProperties, Policy, QueueKey, Table,
+};
 
 #[derive(Default)]
 pub(super) struct LastState {
@@ -13,8 +15,8 @@ pub(super) struct LastState {
     pub(super) queue: Table<QueueKey, ()>,
     pub(super) nodes: Table<NodeId, Node>,
     pub(super) used: Tree<NodeId, Amount>,
-    pub(super) traits: Table<NodeId, Arc<NodeTraits>>,
-    pub(super) contents: Table<NodeId, Arc<Contents>>,
+    pub(super) traits: Table<NodeId, Arc<NodeProperties>>,
+    pub(super) contents: Table<NodeId, Arc<NodeContents>>,
     pub(super) caches: Table<CacheId, CacheEntry>,
 }
 

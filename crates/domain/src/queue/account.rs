@@ -13,7 +13,7 @@ const DECAY: u128 = (1 << 48) - 13_548_860;
 
 /// The history of a share.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Account {
+pub struct ShareHistory {
     /// The decaying average of [`Count::size`] at the time `at`.
     pub(super) average: u64,
     pub(super) at: Timestamp,
@@ -30,7 +30,7 @@ pub(super) fn to_fixed_point(size: u64) -> u64 {
     size.saturating_mul(1 << FRACTION_BITS)
 }
 
-impl Account {
+impl ShareHistory {
     /// The average at a later time, if the share has had this size since.
     pub(super) fn average_at(&self, now: Timestamp, size: u64) -> u64 {
         let (mut left, mut factor, mut millis) = (1_u128 << 48, DECAY, now.millis_since(self.at));
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn an_average_moves_halfway_in_four_hours() {
-        let account = Account { average: to_fixed_point(8000), ..Account::default() };
+        let account = ShareHistory { average: to_fixed_point(8000), ..ShareHistory::default() };
         let after = |hours: u64, size| {
             (account.average_at(Timestamp(hours * 3_600_000), size) + to_fixed_point(1) / 2) >> FRACTION_BITS
         };

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use super::{Amount, Mismatch, NodeProfile, Reason, Shortage, Standing, Turn};
+use super::{Amount, Mismatch, NodeProfile, ScopeUsage, Shortage, Turn, WaitReason};
 use crate::{
-    Absence, Absences, ClusterState, Job, JobId, JobState, NewJob, NodeId, RepoId, RunId, Timestamp,
+    ClusterState, Job, JobId, JobState, NewJob, NodeId, RepoId, RunId, Timestamp, Unavailability,
+    UnavailableNodes,
 };
 
 /// Looks at all nodes once, for any number of jobs.
-pub struct Waits<'a> {
+pub struct WaitExplainer<'a> {
     state: &'a ClusterState,
     now: Timestamp,
-    absences: Absences,
+    absences: UnavailableNodes,
     nodes: OnceLock<Vec<NodeCapacity>>,
 }
 
@@ -20,7 +21,7 @@ struct NodeCapacity {
     id: NodeId,
     host: NodeProfile,
     free: Amount,
-    absence: Option<Absence>,
+    absence: Option<Unavailability>,
     /// The job that has reserved room here, and what it leaves to others.
     reserved: Option<(JobId, Amount)>,
 }
@@ -28,8 +29,8 @@ struct NodeCapacity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explanation {
     /// None if nothing keeps the job from starting.
-    pub reason: Option<Reason>,
-    pub share: Standing,
+    pub reason: Option<WaitReason>,
+    pub share: ScopeUsage,
     /// 1 for the first queued job of the share.
     pub position: u64,
     /// See [`Turn::due`].
@@ -51,21 +52,21 @@ impl NodeCapacity {
     }
 }
 
-impl<'a> Waits<'a> {
+impl<'a> WaitExplainer<'a> {
     /// Uses only the state, so each node that is not lost counts as available.
     #[must_use]
     pub fn new(state: &'a ClusterState, now: Timestamp) -> Self {
-        Self::with_absences(state, now, Absences::new())
+        Self::with_absences(state, now, UnavailableNodes::new())
     }
 
     #[must_use]
-    pub fn with_absences(state: &'a ClusterState, now: Timestamp, absences: Absences) -> Self {
+    pub fn with_absences(state: &'a ClusterState, now: Timestamp, absences: UnavailableNodes) -> Self {
         Self { state, now: now.max(state.now), absences, nodes: OnceLock::new() }
     }
 
     /// None if the job is not queued, or if nothing keeps it from starting. Cost: O(nodes).
     #[must_use]
-    pub fn why(&self, id: JobId, job: &Job) -> Option<Reason> {
+    pub fn why(&self, id: JobId, job: &Job) -> Option<WaitReason> {
         if job.state == JobState::Queued { self.reason(id, job, self.state.repo_of(id.run)) } else { None }
     }
 
@@ -94,7 +95,7 @@ impl<'a> Waits<'a> {
         let ahead = earlier.filter(|other| state.tenant(state.repo_of(other.job.run)).share == share).count();
         Explanation {
             reason: self.reason(turn.job, job, repo),
-            share: state.standing(share, self.now),
+            share: state.scope_usage(share, self.now),
             position: ahead as u64 + 1,
             due: turn.due,
             fitting: nodes.remove(&None).unwrap_or_default(),
@@ -106,37 +107,37 @@ impl<'a> Waits<'a> {
         }
     }
 
-    fn reason(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<Reason> {
+    fn reason(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<WaitReason> {
         let wanted = Amount::required_by(job);
         let closest = (self.capacities().iter())
             .try_fold(Mismatch::Lost, |closest, room| Some(closest.max(room.mismatch(id, job, &wanted)?)));
         let Some(closest) = closest else { return self.limit(id, job, repo) };
         let limit_or_reservation = || {
             let node = self.state.reservations.get(&id).and_then(|node| self.state.nodes.get(node));
-            self.limit(id, job, repo).or(node.map(|node| Reason::Reserved { node: node.name.clone() }))
+            self.limit(id, job, repo).or(node.map(|node| WaitReason::Reserved { node: node.name.clone() }))
         };
         Some(match closest {
-            Mismatch::Lost => Reason::NoNode,
+            Mismatch::Lost => WaitReason::NoNode,
             Mismatch::Label(_) if repo.is_some() && self.state.no_member_has_labels(&job.labels) => {
-                Reason::MissingLabels { wanted: job.labels.clone() }
+                WaitReason::MissingLabels { wanted: job.labels.clone() }
             }
-            Mismatch::Label(_) => Reason::NoLabels { wanted: job.labels.clone() },
-            Mismatch::Expression(expression) => Reason::NoMatch { expression: expression.to_string() },
-            Mismatch::Taint(taint) => Reason::Tainted { taint: taint.to_owned() },
+            Mismatch::Label(_) => WaitReason::NoLabels { wanted: job.labels.clone() },
+            Mismatch::Expression(expression) => WaitReason::NoMatch { expression: expression.to_string() },
+            Mismatch::Taint(taint) => WaitReason::Tainted { taint: taint.to_owned() },
             Mismatch::TooSmall(Shortage::Cpu | Shortage::Memory) => {
-                Reason::TooLarge { wanted: job.resources }
+                WaitReason::TooLarge { wanted: job.resources }
             }
-            Mismatch::TooSmall(other) => Reason::Lacking { what: other.to_string() },
-            Mismatch::Draining => Reason::Draining,
-            Mismatch::Full(_) | Mismatch::Reserved => limit_or_reservation().unwrap_or(Reason::Full),
-            Mismatch::Unavailable(_) => limit_or_reservation().unwrap_or(Reason::Unavailable),
+            Mismatch::TooSmall(other) => WaitReason::Lacking { what: other.to_string() },
+            Mismatch::Draining => WaitReason::Draining,
+            Mismatch::Full(_) | Mismatch::Reserved => limit_or_reservation().unwrap_or(WaitReason::Full),
+            Mismatch::Unavailable(_) => limit_or_reservation().unwrap_or(WaitReason::Unavailable),
         })
     }
 
-    fn limit(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<Reason> {
+    fn limit(&self, id: JobId, job: &Job, repo: Option<RepoId>) -> Option<WaitReason> {
         let state = self.state;
         let limit = state.reached_limit_with_reservations(id, &state.tenant(repo), &job.labels, self.now)?;
-        Some(Reason::Limit { scope: state.scope_in_words(&limit.scope), limit })
+        Some(WaitReason::Limit { scope: state.describe_scope(&limit.scope), limit })
     }
 
     fn capacities(&self) -> &[NodeCapacity] {

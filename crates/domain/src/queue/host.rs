@@ -5,7 +5,8 @@ use std::sync::{Arc, LazyLock};
 
 use super::{Amount, Expression, Shortage};
 use crate::{
-    Absence, ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, NodeTraits, Resources,
+    ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, NodeProperties, Resources,
+    Unavailability,
 };
 
 /// Why a node cannot take a job. The later the variant, the closer the node is to taking it.
@@ -20,7 +21,7 @@ pub enum Mismatch<'a> {
     Draining,
     Full(Shortage<'a>),
     Reserved,
-    Unavailable(Absence),
+    Unavailable(Unavailability),
 }
 
 impl Mismatch<'_> {
@@ -64,21 +65,21 @@ pub(crate) struct NodeProfile {
     labels: Labels,
     lost: bool,
     drains: bool,
-    pub(crate) traits: Arc<NodeTraits>,
+    pub(crate) traits: Arc<NodeProperties>,
     pub(crate) total: Amount,
 }
 
 impl ClusterState {
     /// The defaults until the node has announced its traits.
     #[must_use]
-    pub fn traits_of(&self, node: NodeId) -> &Arc<NodeTraits> {
-        static DEFAULT: LazyLock<Arc<NodeTraits>> = LazyLock::new(Arc::default);
+    pub fn node_properties(&self, node: NodeId) -> &Arc<NodeProperties> {
+        static DEFAULT: LazyLock<Arc<NodeProperties>> = LazyLock::new(Arc::default);
         self.traits.get(&node).unwrap_or(&DEFAULT)
     }
 
     /// Why a placed job does not suit its node, if the node has these traits rather than those in the state.
     #[must_use]
-    pub fn trait_mismatch(&self, id: JobId, traits: &Arc<NodeTraits>) -> Option<String> {
+    pub fn property_mismatch(&self, id: JobId, traits: &Arc<NodeProperties>) -> Option<String> {
         let job = self.jobs.get(&id)?;
         let host = NodeProfile {
             lost: false,
@@ -92,10 +93,10 @@ impl ClusterState {
 
 impl NodeProfile {
     pub(crate) fn from_state(state: &ClusterState, id: NodeId, node: &Node) -> Self {
-        Self::new(node, Arc::clone(state.traits_of(id)))
+        Self::new(node, Arc::clone(state.node_properties(id)))
     }
 
-    fn new(node: &Node, traits: Arc<NodeTraits>) -> Self {
+    fn new(node: &Node, traits: Arc<NodeProperties>) -> Self {
         let total = Amount {
             slots: node.capacity.slots.into(),
             cpu_millis: node.capacity.resources.cpu_millis.into(),

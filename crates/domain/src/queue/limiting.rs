@@ -33,7 +33,7 @@ impl ClusterState {
 
     /// A scope in words, such as "repository acme/web".
     #[must_use]
-    pub fn scope_in_words(&self, scope: &Scope) -> String {
+    pub fn describe_scope(&self, scope: &Scope) -> String {
         match scope {
             Scope::Cluster => "the cluster".to_owned(),
             Scope::Label(label) => format!("label {label:?}"),
@@ -134,7 +134,7 @@ impl ClusterState {
         self.start_limits(tenant, labels).find_map(|(scope, limits)| {
             let (jobs, starts) = planned.0.get(&scope).copied().unwrap_or_default();
             if let Some(limit) =
-                limits.jobs_at_once.filter(|limit| self.tally.of(&scope).active + jobs >= *limit)
+                limits.jobs_at_once.filter(|limit| self.tally.count(&scope).active + jobs >= *limit)
             {
                 return Some(ReachedLimit { scope, kind: LimitKind::JobsAtOnce, limit });
             }
@@ -150,9 +150,9 @@ impl ClusterState {
             return Ok(());
         }
         for (scope, limits) in &self.tenant(repo).scopes {
-            let (open, more) = (self.tally.of(scope).open, jobs as u32);
+            let (open, more) = (self.tally.count(scope).open, jobs as u32);
             if let Some(limit) = limits.open_jobs.filter(|limit| open.saturating_add(more) > *limit) {
-                return Err(Refusal::TooManyOpen { scope: self.scope_in_words(scope), open, more, limit });
+                return Err(Refusal::TooManyOpen { scope: self.describe_scope(scope), open, more, limit });
             }
         }
         Ok(())

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::requirements::{check_count, check_word};
+use super::requirements::{check_count, check_identifier};
 use super::{Machines, MissingLabels};
 use crate::limits::{MAX_NAME_BYTES, MAX_POLICY_ITEMS};
-use crate::{Added, RepoId, RepoName};
+use crate::{RepoId, RepoName, SinceFormat};
 
 const MAX_AGING_SECONDS: u32 = 24 * 3600;
 const MAX_WEIGHT: u32 = 10_000;
@@ -32,8 +32,8 @@ pub struct Policy {
     /// For the jobs that ask for a label. Cannot limit open jobs, because labels may be decided late.
     pub labels: BTreeMap<Arc<str>, Limits>,
     pub pools: BTreeMap<String, Strategy>,
-    pub machines: Added<3, Machines>,
-    pub missing_labels: Added<3, MissingLabels>,
+    pub machines: SinceFormat<3, Machines>,
+    pub missing_labels: SinceFormat<3, MissingLabels>,
 }
 
 /// None means no limit.
@@ -95,8 +95,8 @@ impl Default for Policy {
             groups,
             labels,
             pools,
-            machines: Added::default(),
-            missing_labels: Added::default(),
+            machines: SinceFormat::default(),
+            missing_labels: SinceFormat::default(),
         }
     }
 }
@@ -127,7 +127,7 @@ impl Policy {
                 return Err(format!("labels.{label:?} cannot have open_jobs: limit a repository or a group"));
             }
         }
-        self.pools.keys().try_for_each(|pool| check_word("pool", pool))?;
+        self.pools.keys().try_for_each(|pool| check_identifier("pool", pool))?;
         self.machines.check()?;
         self.missing_labels.check()?;
         self.check_groups()
@@ -136,7 +136,7 @@ impl Policy {
     fn check_groups(&self) -> Result<(), String> {
         let mut owners = BTreeMap::new();
         for (name, group) in &self.groups {
-            check_word("group", name)?;
+            check_identifier("group", name)?;
             group.allowance.check(&format!("groups.{name}"))?;
             if group.repos.is_empty() {
                 return Err(format!("groups.{name}.repos is empty"));

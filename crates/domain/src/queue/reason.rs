@@ -6,7 +6,7 @@ use super::ReachedLimit;
 use crate::{Labels, NodeName, Resources};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Reason {
+pub enum WaitReason {
     /// No node can receive jobs now.
     NoNode,
     /// No live node has all the labels.
@@ -33,7 +33,7 @@ pub enum Reason {
     Unavailable,
 }
 
-impl Reason {
+impl WaitReason {
     /// The name used in the API. The set of names is part of the API.
     #[must_use]
     pub fn code(&self) -> &'static str {
@@ -52,7 +52,7 @@ impl Reason {
     }
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoNode => f.write_str("no node can be given jobs now"),

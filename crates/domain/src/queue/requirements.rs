@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Expression;
-use crate::Added;
-use crate::limits::{MAX_DEVICES, MAX_PREFERENCES, MAX_TRAITS, MAX_WORD_BYTES};
+use crate::SinceFormat;
+use crate::limits::{MAX_DEVICES, MAX_IDENTIFIER_BYTES, MAX_NODE_PROPERTIES, MAX_PREFERENCES};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Requirements {
@@ -36,28 +36,30 @@ pub(crate) static NO_REQUIREMENTS: Requirements = Requirements {
 impl Requirements {
     /// The form that jobs store. It takes no space if nothing is required.
     #[must_use]
-    pub fn stored(self) -> Added<2, Option<Arc<Self>>> {
+    pub fn stored(self) -> SinceFormat<2, Option<Arc<Self>>> {
         (self != NO_REQUIREMENTS).then(|| Arc::new(self)).into()
     }
 
     /// Says what is wrong.
     pub fn check(&self) -> Result<(), String> {
         check_count("preferences", self.prefer.len(), MAX_PREFERENCES)?;
-        check_count("tolerated taints", self.tolerate.len(), MAX_TRAITS)?;
-        check_count("kinds of devices", self.devices.len(), MAX_TRAITS)?;
-        self.tolerate.iter().try_for_each(|taint| check_word("taint", taint))?;
+        check_count("tolerated taints", self.tolerate.len(), MAX_NODE_PROPERTIES)?;
+        check_count("kinds of devices", self.devices.len(), MAX_NODE_PROPERTIES)?;
+        self.tolerate.iter().try_for_each(|taint| check_identifier("taint", taint))?;
         self.devices.iter().try_for_each(|(kind, count)| check_devices(kind, usize::from(*count)))
     }
 }
 
 /// Checks the name of an attribute, taint, pool, group or kind of device.
-pub fn check_word(what: &str, word: &str) -> Result<(), String> {
+pub fn check_identifier(what: &str, word: &str) -> Result<(), String> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-/".contains(c);
-    if (1..=MAX_WORD_BYTES).contains(&word.len()) && word.chars().all(is_allowed) {
+    if (1..=MAX_IDENTIFIER_BYTES).contains(&word.len()) && word.chars().all(is_allowed) {
         return Ok(());
     }
-    let shown: String = word.chars().take(MAX_WORD_BYTES + 1).collect();
-    Err(format!("invalid {what} {shown:?}: expected 1 to {MAX_WORD_BYTES} characters of a-z 0-9 . _ - /"))
+    let shown: String = word.chars().take(MAX_IDENTIFIER_BYTES + 1).collect();
+    Err(format!(
+        "invalid {what} {shown:?}: expected 1 to {MAX_IDENTIFIER_BYTES} characters of a-z 0-9 . _ - /"
+    ))
 }
 
 pub(super) fn check_count(what: &str, count: usize, limit: usize) -> Result<(), String> {
@@ -65,7 +67,7 @@ pub(super) fn check_count(what: &str, count: usize, limit: usize) -> Result<(), 
 }
 
 pub(super) fn check_devices(kind: &str, count: usize) -> Result<(), String> {
-    check_word("kind of device", kind)?;
+    check_identifier("kind of device", kind)?;
     match count {
         1..=MAX_DEVICES => Ok(()),
         _ => Err(format!("{count} {kind} devices, expected 1 to {MAX_DEVICES}")),

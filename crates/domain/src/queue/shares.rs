@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use super::account::to_fixed_point;
-use super::{Count, Limits, Meter, Scope};
-use crate::{Account, ClusterState, Release, RepoId, Timestamp};
+use super::{JobCount, Limits, Meter, Scope};
+use crate::{ClusterState, Release, RepoId, ShareHistory, Timestamp};
 
 /// What a share uses.
 #[derive(Debug, Clone, Copy)]
@@ -27,19 +27,19 @@ impl Usage {
 
 /// What a scope uses, and what it may use.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct ScopeUsage {
     pub scope: Scope,
     /// None if the scope is not a share.
     pub weight: Option<u32>,
     pub limits: Limits,
-    pub count: Count,
+    pub count: JobCount,
     /// Placements in the last minute. None if they are not limited.
     pub recent_starts: Option<u32>,
 }
 
 impl ClusterState {
     pub(crate) fn usage(&self, share: &Scope, now: Timestamp) -> Usage {
-        let size = self.tally.of(share).size;
+        let size = self.tally.count(share).size;
         Usage { size, average: self.accounts.get(share).map_or(0, |account| account.average_at(now, size)) }
     }
 
@@ -49,7 +49,7 @@ impl ClusterState {
         if self.release >= Release::SECOND && account.is_none_or(|account| account.at < self.now) {
             let average = self.usage(share, self.now).average;
             self.accounts
-                .insert(share.clone(), Account { average, at: self.now, ..account.unwrap_or_default() });
+                .insert(share.clone(), ShareHistory { average, at: self.now, ..account.unwrap_or_default() });
         }
     }
 
@@ -60,7 +60,7 @@ impl ClusterState {
     }
 
     #[must_use]
-    pub fn standing(&self, scope: Scope, now: Timestamp) -> Standing {
+    pub fn scope_usage(&self, scope: Scope, now: Timestamp) -> ScopeUsage {
         let allowance = self.allowance(&scope);
         let is_share = match scope {
             Scope::Repo(repo) => self.share_of(repo) == scope,
@@ -68,10 +68,10 @@ impl ClusterState {
             Scope::Cluster | Scope::Label(_) => false,
         };
         let starts = |_| self.recent_events(&Meter::Starts(scope.clone()), now);
-        Standing {
+        ScopeUsage {
             weight: is_share.then_some(allowance.weight.unwrap_or(1)),
             limits: allowance.limits,
-            count: self.tally.of(&scope),
+            count: self.tally.count(&scope),
             recent_starts: allowance.limits.starts_per_minute.map(starts),
             scope,
         }
@@ -79,7 +79,7 @@ impl ClusterState {
 
     /// The cluster, and each scope that has open jobs or that the policy names.
     #[must_use]
-    pub fn standings(&self, now: Timestamp) -> Vec<Standing> {
+    pub fn scope_usages(&self, now: Timestamp) -> Vec<ScopeUsage> {
         let policy = self.policy();
         let mut scopes = BTreeSet::from([Scope::Cluster]);
         scopes.extend(
@@ -91,6 +91,6 @@ impl ClusterState {
             policy.repos.keys().filter_map(|name| self.repo_names.get(name)).map(|id| Scope::Repo(Some(*id))),
         );
         scopes.extend((policy.ad_hoc != super::Allowance::default()).then_some(Scope::Repo(None)));
-        scopes.into_iter().map(|scope| self.standing(scope, now)).collect()
+        scopes.into_iter().map(|scope| self.scope_usage(scope, now)).collect()
     }
 }

@@ -14,7 +14,7 @@ pub struct Tally {
     /// What the jobs of each node take.
     pub(crate) nodes: Tree<NodeId, Amount>,
     /// Labels are counted only if the policy names them.
-    pub(crate) scopes: Tree<Scope, Count>,
+    pub(crate) scopes: Tree<Scope, JobCount>,
     /// The jobs that may be preempted.
     pub(crate) preemptible: Tree<VictimKey, NodeId>,
     /// Caches lookups in the policy, at least for repositories with open jobs.
@@ -32,7 +32,7 @@ impl Job {
 
 /// The jobs of a [`Scope`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Count {
+pub struct JobCount {
     /// Not finished. Always 0 for labels.
     pub open: u32,
     /// Placed or running.
@@ -69,7 +69,7 @@ static NOTHING: Amount = Amount {
 
 impl Tally {
     #[must_use]
-    pub fn of(&self, scope: &Scope) -> Count {
+    pub fn count(&self, scope: &Scope) -> JobCount {
         self.scopes.get(scope).copied().unwrap_or_default()
     }
 
@@ -96,7 +96,7 @@ impl Tally {
     pub(crate) fn agrees_with(&self, other: &Self) -> bool {
         let is_within = |one: &Self, other: &Self| {
             one.nodes.iter().all(|(node, used)| other.used(*node) == used)
-                && one.scopes.iter().all(|(scope, count)| other.of(scope) == *count)
+                && one.scopes.iter().all(|(scope, count)| other.count(scope) == *count)
         };
         is_within(self, other)
             && is_within(other, self)

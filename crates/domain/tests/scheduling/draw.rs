@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use domain::{
-    Allowance, Capacity, Contents, Expression, Labels, Limits, NewJob, NodeFacts, NodeId, NodeTraits, Policy,
-    RepoGroup, RepoId, Requirements, Resources, Retry, Strategy,
+    Allowance, Capacity, Expression, Labels, Limits, NewJob, NodeContents, NodeId, NodeProperties,
+    NodeRegistration, Policy, RepoGroup, RepoId, Requirements, Resources, Retry, Strategy,
 };
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -19,9 +19,9 @@ const IMAGES: [&str; 2] = ["debian", "rust"];
 pub struct Draw(SmallRng);
 
 /// A node with a GiB for each CPU.
-pub fn plain_node(id: u64, cpus: u32, slots: u16) -> NodeFacts {
+pub fn plain_node(id: u64, cpus: u32, slots: u16) -> NodeRegistration {
     let resources = Resources { cpu_millis: cpus * 1000, memory_mib: cpus * 1024 };
-    NodeFacts { capacity: Capacity { resources, slots }, ..node_facts(id, "0.3.0") }
+    NodeRegistration { capacity: Capacity { resources, slots }, ..node_facts(id, "0.3.0") }
 }
 
 impl Draw {
@@ -45,17 +45,17 @@ impl Draw {
         ["linux"].into_iter().chain(self.one_in(one_in).then_some("arm")).collect()
     }
 
-    pub fn node(&mut self, id: NodeId) -> NodeFacts {
-        NodeFacts {
+    pub fn node(&mut self, id: NodeId) -> NodeRegistration {
+        NodeRegistration {
             labels: self.labels(2),
             ..plain_node(id.0, self.pick(&[2, 4, 4, 8]), self.pick(&[1, 2, 4, 6]))
         }
     }
 
-    pub fn traits(&mut self) -> Arc<NodeTraits> {
+    pub fn traits(&mut self) -> Arc<NodeProperties> {
         let attributes = [("kernel", self.pick(&["5.15", "6.2", "6.10"])), ("zone", self.pick(&["a", "b"]))];
         let gpus = (self.within(0..=1)..=self.within(1..=2)).map(|id| id.to_string().into()).collect();
-        Arc::new(NodeTraits {
+        Arc::new(NodeProperties {
             pool: self.pick(&["default", "big"]).to_owned(),
             attributes: attributes.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             taints: self.one_in(6).then(|| "spot".to_owned()).into_iter().collect(),
@@ -64,8 +64,8 @@ impl Draw {
         })
     }
 
-    pub fn contents(&mut self, repo: RepoId) -> Arc<Contents> {
-        Arc::new(Contents { images: [self.pick(&IMAGES).into()].into(), sources: [repo].into() })
+    pub fn contents(&mut self, repo: RepoId) -> Arc<NodeContents> {
+        Arc::new(NodeContents { images: [self.pick(&IMAGES).into()].into(), sources: [repo].into() })
     }
 
     fn expression(&mut self) -> Expression {
@@ -88,7 +88,7 @@ impl Draw {
             retry: Retry {
                 failed: self.one_in(2),
                 backoff_seconds: self.pick(&[0, 5]),
-                ..Retry::of_losses(3)
+                ..Retry::only_on_loss(3)
             },
             is_unsized: self.one_in(4).into(),
             spread: self.one_in(4),

@@ -45,15 +45,15 @@ fn reservation_ends_only_after_its_node_was_no_candidate_for_a_minute() {
     cluster.done(reserve(1, false));
     assert!(Planner::default().plan(&cluster.state, &[NodeId(2)].into(), cluster.state.now).is_empty());
     let mut table = LeaseTable::new(at(600));
-    assert_eq!(table.stranded(&cluster.state, at(0)), []);
+    assert_eq!(table.stranded_reservations(&cluster.state, at(0)), []);
     table
-        .renew(Heartbeat { node: NODE, boot: BootId(1), heard: at(59), holdings: Vec::new(), slots: 1 })
+        .renew(Heartbeat { node: NODE, boot: BootId(1), received_at: at(59), holdings: Vec::new(), slots: 1 })
         .unwrap();
     for seconds in [60, 70, 129] {
-        assert_eq!(table.stranded(&cluster.state, at(seconds)), []);
+        assert_eq!(table.stranded_reservations(&cluster.state, at(seconds)), []);
     }
     let end = EndReservation { job: job(URGENT, 0), node: NODE };
-    assert_eq!(table.stranded(&cluster.state, at(130)), [end]);
+    assert_eq!(table.stranded_reservations(&cluster.state, at(130)), [end]);
     cluster.refused(EndReservation { node: NodeId(2), ..end });
     cluster.done(end);
     assert!(cluster.state.reservations.is_empty());

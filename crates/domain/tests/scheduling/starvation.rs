@@ -1,7 +1,7 @@
 //! Histories that try to keep one job waiting for ever. It must start within a time that is known in advance.
 
 use domain::limits::OUT_OF_TURN_MILLIS;
-use domain::{Labels, NodeFacts, Policy};
+use domain::{Labels, NodeRegistration, Policy};
 
 use crate::scheduling::draw::{Draw, plain_node};
 use crate::scheduling::log::Log;
@@ -22,7 +22,7 @@ fn setting(seed: u64) -> (Steady, i8, u64) {
     let policy = Policy { aging_seconds: draw.within(1..=40) as u32, ..Policy::default() };
     let priority = draw.pick(&[-100, -20, 0, 50, 99]);
     let mut nodes: Vec<_> = (1..=draw.within(1..=3)).map(|id| plain_node(id, 4, 4)).collect();
-    nodes.push(NodeFacts { labels: Labels::from_iter([SCARCE]), ..plain_node(9, 1, 1) });
+    nodes.push(NodeRegistration { labels: Labels::from_iter([SCARCE]), ..plain_node(9, 1, 1) });
     let bound = policy.wait_bound_millis(priority);
     (Steady::new(Log::judged(), draw, nodes, &[1, 1], policy), priority, bound)
 }

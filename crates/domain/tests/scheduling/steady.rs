@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use domain::{
-    Allowance, AttemptReport, Command, JobId, NewJob, NodeFacts, NodeId, Outcome, Planner, Policy, Progress,
-    PutPolicy, RaiseRelease, Release, RepoId, Resources, RunId,
+    Allowance, AttemptReport, Command, JobId, NewJob, NodeId, NodeRegistration, Outcome, Planner, Policy,
+    Progress, PutPolicy, RaiseRelease, Release, RepoId, Resources, RunId,
 };
 
 use crate::scheduling::draw::Draw;
@@ -47,7 +47,13 @@ pub struct Steady {
 }
 
 impl Steady {
-    pub fn new(mut log: Log, draw: Draw, nodes: Vec<NodeFacts>, weights: &[u32], mut policy: Policy) -> Self {
+    pub fn new(
+        mut log: Log,
+        draw: Draw,
+        nodes: Vec<NodeRegistration>,
+        weights: &[u32],
+        mut policy: Policy,
+    ) -> Self {
         nodes.iter().for_each(|facts| log.must_apply(Command::RegisterNode(facts.clone())));
         log.must_apply(RaiseRelease { to: Release::THIRD }.into());
         for (id, weight) in (0..).zip(weights) {

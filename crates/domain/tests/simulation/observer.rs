@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use domain::{
-    Change, ChangeId, Changed, ClusterState, JobChange, JobId, JobState, NodeChange, NodeId, Outcome, RepoId,
-    RunChange, RunId,
+    Change, ChangeId, ChangeSubject, ClusterState, JobChange, JobId, JobState, NodeChange, NodeId, Outcome,
+    RepoId, RunChange, RunId,
 };
 
 #[derive(Debug, Default, PartialEq)]
@@ -48,9 +48,9 @@ impl Observer {
         if *self == real { Ok(()) } else { Err(format!("the changes give {self:?}, the state is {real:?}")) }
     }
 
-    fn fold(&mut self, subject: Changed) -> Option<()> {
+    fn fold(&mut self, subject: ChangeSubject) -> Option<()> {
         match subject {
-            Changed::Run { run, repo, how } => match how {
+            ChangeSubject::Run { run, repo, how } => match how {
                 RunChange::Created => drop(self.runs.insert(run, Run { repo, ..Run::default() })),
                 RunChange::AwaitsApproval => self.open(run)?.unapproved = true,
                 RunChange::Approved => self.open(run)?.unapproved = false,
@@ -66,7 +66,7 @@ impl Observer {
                     self.jobs.retain(|job, _| job.run != run);
                 }
             },
-            Changed::Job { job, state, attempt, node, how } => {
+            ChangeSubject::Job { job, state, attempt, node, how } => {
                 self.open(job.run)?;
                 let (job, at) = (self.jobs.entry(job).or_default(), (plain(state), attempt, node));
                 match how {
@@ -83,7 +83,7 @@ impl Observer {
                 }
                 return (job.at == at).then_some(());
             }
-            Changed::Node { node, drains, how } => match how {
+            ChangeSubject::Node { node, drains, how } => match how {
                 NodeChange::Registered => drop(self.nodes.insert(node, (drains, false))),
                 NodeChange::Drain => self.nodes.get_mut(&node)?.0 = drains,
                 NodeChange::Lost => self.nodes.get_mut(&node)?.1 = true,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use domain::invariants::{check_state, check_step};
 use domain::{
     AttemptId, AttemptReport, BootId, Capacity, ClusterId, ClusterState, Command, Condition, DeliveryState,
-    Effect, Entry, Event, EventKind, Fence, JobId, Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome,
+    Effect, Entry, Event, EventKind, Fence, JobId, Labels, NewJob, NewRun, NodeId, NodeRegistration, Outcome,
     Placement, Progress, Refusal, Reply, Resources, RunId, SpecBytes, Timestamp, TokenId,
 };
 
@@ -209,7 +209,7 @@ impl World {
     fn apply_registration(&mut self, node: NodeId, name: &str) -> Result<Reply, String> {
         let boot = BootId(self.index);
         self.boots.insert(node, boot);
-        let facts = NodeFacts {
+        let facts = NodeRegistration {
             name: name.parse().map_err(|e| format!("{e}"))?,
             boot,
             labels: Labels::from_iter(if node.0 == 1 { vec!["linux", "big"] } else { vec!["linux"] }),
@@ -231,7 +231,7 @@ impl World {
     fn new_run(&mut self, one: Move, most: u64) -> NewRun {
         let id = RunId(self.mint());
         let jobs = (0..1 + one.a % most).map(|index| new_job(one, index as u16)).collect();
-        NewRun::of(id, "run", jobs, vec![SpecBytes(Arc::from([1u8]))])
+        NewRun::new(id, "run", jobs, vec![SpecBytes(Arc::from([1u8]))])
     }
 
     fn submit(&mut self, one: Move) -> Result<Reply, String> {
@@ -251,7 +251,7 @@ impl World {
         let digest = [(one.a % 40) as u8; 32];
         let known = self.state.keys.iter().any(|(_, record)| record.digest == digest);
         let from_fork = one.b.is_multiple_of(6);
-        let event = Event { sender: "someone".to_owned(), from_fork, ..Event::of(EventKind::Push) };
+        let event = Event { sender: "someone".to_owned(), from_fork, ..Event::new(EventKind::Push) };
         let command = accept(id, "", digest[0], event);
         match self.apply(command)? {
             Reply::Delivery { duplicate, .. } if duplicate && !known => {
@@ -428,7 +428,7 @@ impl World {
         self.remove_guests()?;
         for node in 1..=NODES {
             self.register(NodeId(node))?;
-            self.apply(domain::SetDrain { node: NodeId(node), drain: false, until: None, life: None })?;
+            self.apply(domain::SetDrain { node: NodeId(node), drain: false, until: None, boot: None })?;
         }
         while let Some(report) = self.network.pop() {
             self.report(report)?;

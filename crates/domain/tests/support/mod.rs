@@ -7,9 +7,9 @@ use std::sync::Arc;
 use domain::invariants::{check_state, check_step};
 use domain::{
     AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, DeliveryId, Entry, Event, EventKind,
-    Fence, JobId, JobState, Labels, NewJob, NewRun, NodeFacts, NodeId, Outcome, Placement, Plan, Planner,
-    Progress, Reason, Release, Reply, RepoId, RerunJobs, RerunScope, Resources, Right, RunId, Sealed,
-    SpecBytes, Timestamp, TokenId, Triggers, Waits,
+    Fence, JobId, JobState, Labels, NewJob, NewRun, NodeId, NodeRegistration, Outcome, Placement, Plan,
+    Planner, Progress, Release, Reply, RepoId, RerunJobs, RerunScope, Resources, Right, RunId, Sealed,
+    SpecBytes, Timestamp, TokenId, Triggers, WaitExplainer, WaitReason,
 };
 
 pub const NODE: NodeId = NodeId(1);
@@ -94,7 +94,7 @@ impl Cluster {
         }
     }
 
-    pub fn register(&mut self, facts: NodeFacts) {
+    pub fn register(&mut self, facts: NodeRegistration) {
         self.done(Command::RegisterNode(facts));
     }
 
@@ -123,7 +123,7 @@ impl Cluster {
     }
 
     pub fn push(&mut self, runs: Vec<NewRun>) {
-        self.event(Event::of(EventKind::Push), runs, None);
+        self.event(Event::new(EventKind::Push), runs, None);
     }
 
     /// Tries to place the job on the node. Returns whether that succeeded.
@@ -168,8 +168,9 @@ impl Cluster {
         Planner::default().plan(&self.state, &all, Timestamp(self.now))
     }
 
-    pub fn why(&self, id: JobId) -> Option<Reason> {
-        Waits::new(&self.state, Timestamp(self.now)).why(id, self.state.jobs.get(&id).expect("it is there"))
+    pub fn why(&self, id: JobId) -> Option<WaitReason> {
+        WaitExplainer::new(&self.state, Timestamp(self.now))
+            .why(id, self.state.jobs.get(&id).expect("it is there"))
     }
 
     pub fn states(&self, run: u128) -> Vec<JobState> {
@@ -182,8 +183,8 @@ impl Cluster {
 }
 
 /// A node in its first life, with this version of Troupe and room for many jobs.
-pub fn node_facts(node: u64, version: &str) -> NodeFacts {
-    NodeFacts {
+pub fn node_facts(node: u64, version: &str) -> NodeRegistration {
+    NodeRegistration {
         node: NodeId(node),
         name: format!("n{node}").parse().expect("a good name"),
         boot: BootId(1),
@@ -198,7 +199,7 @@ pub fn node_facts(node: u64, version: &str) -> NodeFacts {
 pub fn put_repo(id: RepoId, clone_url: &str, over: Option<Fence>) -> Command {
     Command::from(domain::PutRepo {
         approve_forks: true,
-        over,
+        expected_version: over,
         ..domain::PutRepo::new(
             id,
             "o/r".parse().expect("a good name"),
@@ -218,7 +219,7 @@ pub fn put_named_repo(id: RepoId, wanted: &str) -> Command {
 
 /// Accepts a push to this repository. Its key and its body follow from its id.
 pub fn accept_for(repo: RepoId, id: DeliveryId) -> Command {
-    let (event, mut digest) = (Event::of(EventKind::Push), [0; 32]);
+    let (event, mut digest) = (Event::new(EventKind::Push), [0; 32]);
     digest[..16].copy_from_slice(&id.0.to_be_bytes());
     Command::from(domain::AcceptDelivery {
         id,
@@ -287,7 +288,7 @@ pub fn rerun(id: u128, of: u128, scope: RerunScope) -> RerunJobs {
 }
 
 pub fn push_to_main() -> Event {
-    Event { git_ref: MAIN.to_owned(), ..Event::of(EventKind::Push) }
+    Event { git_ref: MAIN.to_owned(), ..Event::new(EventKind::Push) }
 }
 
 pub fn job(run: u128, index: u16) -> JobId {
@@ -295,5 +296,5 @@ pub fn job(run: u128, index: u16) -> JobId {
 }
 
 pub fn run(id: u128, jobs: Vec<NewJob>) -> NewRun {
-    NewRun::of(RunId(id), "ci", jobs, vec![SpecBytes(Arc::from([1u8]))])
+    NewRun::new(RunId(id), "ci", jobs, vec![SpecBytes(Arc::from([1u8]))])
 }

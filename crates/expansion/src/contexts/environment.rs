@@ -94,7 +94,7 @@ mod tests {
             before: String::new(),
             sender: "ada".to_owned(),
             title: "$(rm -rf /)".to_owned(),
-            ..Event::of(EventKind::Push)
+            ..Event::new(EventKind::Push)
         };
         let kind = RunKind {
             repo: None,

@@ -44,11 +44,11 @@ pub struct JobFacts<'a> {
 }
 
 /// The facts about a run that every node knows from the replicated state.
-pub fn run_facts(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::Facts {
-    contexts::Facts {
+pub fn run_facts(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&FirstRun>) -> contexts::RunFacts {
+    contexts::RunFacts {
         workflow: run.name.to_string(),
         run_id: run.github_id(id, first),
-        run_number: first.map_or(run.number_of_workflow(), |first| first.number),
+        run_number: first.map_or(run.workflow_run_number(), |first| first.number),
         run_attempt: 1 + first.map_or(0, |first| first.attempts),
         path: run.path.to_string(),
         rerun_by: run.rerun_by.as_deref().map(str::to_owned),
@@ -57,18 +57,18 @@ pub fn run_facts(repo: Option<&Repo>, id: RunId, run: &Run, first: Option<&First
 }
 
 /// The facts that follow from a repository's registration.
-pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::Facts {
+pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::RunFacts {
     let is_own =
         |forge: &Forge| repo.access.status.as_ref().is_some_and(|status| status.forge == forge.as_str());
     // The clone URL of a forge below a path has more parts than its names.
     let in_api = Forge::ALL.into_iter().find(is_own).map(|forge| urls::name_at_forge(repo, forge));
-    contexts::Facts {
+    contexts::RunFacts {
         repository: urls::repository(repo),
         other_names: in_api.into_iter().chain([repo.name.to_string()]).collect(),
         repository_id: repo.trust.forge_id.unwrap_or(id.numeric()).to_string(),
         owner_id: repo.trust.forge_owner_id.map(|id| id.to_string()).unwrap_or_default(),
         urls: urls::forge_urls(repo),
-        ..contexts::Facts::default()
+        ..contexts::RunFacts::default()
     }
 }
 
@@ -76,7 +76,7 @@ pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::Facts {
 pub fn cache_access(state: &ClusterState, job: JobId) -> Option<CacheAccess> {
     let run = state.runs.get(&job.run)?;
     let own = state.contexts.get(&job).and_then(|own| serde_json::from_str::<Json>(own).ok());
-    let stated = own.and_then(|own| CacheMode::named(own.get(contexts::CACHE_MODE)?.as_str()?));
+    let stated = own.and_then(|own| CacheMode::from_name(own.get(contexts::CACHE_MODE)?.as_str()?));
     Some(CacheAccess::new(state, run.repo?, &run.event, stated))
 }
 
@@ -213,7 +213,7 @@ fn evaluate_passed_secrets(
     }
     let mut bytes = 0;
     for (name, text) in passed.iter().filter(|(name, _)| !name.is_empty()) {
-        let secret = workflow::secret(text.as_str().unwrap_or_default(), &contexts);
+        let secret = workflow::evaluate_secret(text.as_str().unwrap_or_default(), &contexts);
         bytes += secret.as_ref().map_or_else(String::len, Value::size);
         if bytes > MAX_PASSED_BYTES {
             return Err(format!(
@@ -237,7 +237,7 @@ pub fn secret_values(contexts: &[(String, Value)]) -> Vec<(String, String)> {
 }
 
 pub fn github(facts: &JobFacts<'_>) -> Object {
-    let known = contexts::Facts {
+    let known = contexts::RunFacts {
         run_attempt: u32::from(facts.attempt.number) + facts.first.map_or(0, |first| first.attempts),
         ..run_facts(facts.repo, facts.attempt.job.run, facts.run, facts.first)
     };
@@ -284,14 +284,14 @@ fn arch() -> &'static str {
 mod tests {
     use super::*;
     use crate::job_secrets::SecretError;
-    use secrets::Unopened;
+    use secrets::OpenError;
 
     fn secrets(passed: Json) -> Result<Vec<(String, String)>, String> {
         Ok(secret_values(&[("secrets".to_owned(), of_callee(passed)?)]))
     }
 
     fn of_callee(passed: Json) -> Result<Value, String> {
-        let source = Unopened::UnknownKey;
+        let source = OpenError::UnknownKey;
         let unavailable = SecretError::Sealed { name: "GONE".to_owned(), repo: "app".to_owned(), source };
         let own = [("MINE", Ok("a")), ("KEY", Ok("the repository's")), ("GONE", Err(unavailable))];
         let own = own.map(|(name, value)| (name.to_owned(), value.map(str::to_owned)));
@@ -332,7 +332,7 @@ mod tests {
         assert_eq!(secrets(passed.clone())?, [pair("Y", "a")]);
         let mut contexts = Object::default();
         contexts.insert("secrets", of_callee(passed)?);
-        let refused = |text| workflow::secret(text, &contexts).err().unwrap_or_default();
+        let refused = |text| workflow::evaluate_secret(text, &contexts).err().unwrap_or_default();
         assert!(refused("${{ secrets.KEY }}").contains("nope"));
         assert!(refused("${{ secrets['x'] }}").contains("the secret GONE of app"));
         for whole in ["${{ toJSON(secrets) }}", "${{ join(secrets.*) }}", "${{ secrets }}"] {

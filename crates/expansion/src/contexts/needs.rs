@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{ClusterState, Event, GroupSpec, Job, JobForm, JobId, Outcome, RepoId, Variables};
 use serde::{Deserialize, Serialize};
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 use workflow::expression::{Object, Value};
 use workflow::graph;
 
@@ -65,7 +65,7 @@ pub fn context(state: &ClusterState, id: JobId) -> Result<Value, String> {
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
     let known = run_facts(repo, id.run, run, state.first_runs.get(&id.run));
     Needs::from_state(state, id)
-        .evaluate(&run.event, &Facts { variables: variables(state, run.repo), ..known })
+        .evaluate(&run.event, &RunFacts { variables: variables(state, run.repo), ..known })
 }
 
 impl Needs {
@@ -82,7 +82,7 @@ impl Needs {
     ///
     /// # Errors
     /// The outputs of called workflows are too large.
-    pub fn evaluate(&self, event: &Event, facts: &Facts) -> Result<Value, String> {
+    pub fn evaluate(&self, event: &Event, facts: &RunFacts) -> Result<Value, String> {
         Evaluation { event, facts, run_contexts: OnceCell::new(), computed_bytes: 0 }.jobs(&self.0)
     }
 }
@@ -166,7 +166,7 @@ fn outputs(state: &ClusterState, id: JobId) -> Outputs {
 
 struct Evaluation<'a> {
     event: &'a Event,
-    facts: &'a Facts,
+    facts: &'a RunFacts,
     /// The contexts `vars` and `github`. Only called workflows need them, and the payload may be large.
     run_contexts: OnceCell<[(&'static str, Value); 2]>,
     /// The bytes of all outputs that were computed.
@@ -194,7 +194,7 @@ impl Evaluation<'_> {
                 let contexts = self.called_workflow_contexts(contexts, jobs)?;
                 for (name, text) in expressions {
                     // An output that cannot be computed is empty, like one that was never set.
-                    let value = workflow::output(text, &contexts).unwrap_or(Value::Null);
+                    let value = workflow::evaluate_output(text, &contexts).unwrap_or(Value::Null);
                     self.computed_bytes += value.size();
                     if self.computed_bytes > MAX_OUTPUT_BYTES {
                         let limit = MAX_OUTPUT_BYTES >> 20;

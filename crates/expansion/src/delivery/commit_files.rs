@@ -7,8 +7,8 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use domain::{ActionSource, Event, EventKind, RepoId};
 use git::{Mirrors, Source};
 use tokio::runtime::Handle;
-use workflow::model::Pinned;
-use workflow::{Remote, directory_of};
+use workflow::model::PinResult;
+use workflow::{Remote, local_directory};
 
 use super::failure::ExpansionError;
 use super::pins::ActionPins;
@@ -105,7 +105,7 @@ impl Repository for CommitFiles {
 
 impl workflow::model::Files for CommitFiles {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
-        let path = directory_of(uses)?;
+        let path = local_directory(uses)?;
         if let Some((_, bytes)) = self.workflow_files.iter().find(|(known, _)| *known == path) {
             return Some(bytes.clone());
         }
@@ -123,7 +123,7 @@ impl workflow::model::Files for CommitFiles {
         read
     }
 
-    fn pin(&self, at: &Remote) -> Pinned {
+    fn pin(&self, at: &Remote) -> PinResult {
         self.pins.pin(at)
     }
 

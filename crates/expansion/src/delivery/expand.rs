@@ -11,13 +11,13 @@ use super::failure::{self, ExpansionError, failed_run};
 use super::reader;
 use super::retry::retry_delay;
 use super::runs::ExpansionInputs;
-use super::sources::Sources;
+use super::sources::WorkflowSources;
 use crate::clock;
 
 /// How many times the runs of a delivery are created, if other deliveries take their run numbers first.
 const MAX_TRIES: usize = 5;
 
-pub async fn expand(replica: &SharedReplica, sources: &Sources, id: DeliveryId, fence: Fence) {
+pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: DeliveryId, fence: Fence) {
     let state = replica.state();
     let Some(delivery) = state.deliveries.get(&id).cloned() else { return };
     if !matches!(delivery.state, DeliveryState::Expanding { fence: present, .. } if present == fence) {

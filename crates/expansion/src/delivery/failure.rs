@@ -6,7 +6,7 @@ use git::Error;
 use workflow::contexts;
 
 use crate::isolation;
-use crate::mint::Mint;
+use crate::run_factory::RunFactory;
 
 /// Failed tries after which a commit counts as missing. They take about two minutes, because a forge's git
 /// replicas may lag behind its webhooks.
@@ -106,7 +106,7 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
                 "{why}: {gone} was deleted or force-pushed before it was read"
             ));
         }
-        ExpansionError::Missing(why) if event.kind.is_of_pull_request() && is_closed(event) => {
+        ExpansionError::Missing(why) if event.kind.builds_pull_request() && is_closed(event) => {
             return FailureAction::NoRun(format!(
                 "{why}: the pull request is closed, and its branch is gone"
             ));
@@ -114,7 +114,7 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
         ExpansionError::Missing(why) if event.has_foreign_head() => {
             format!("{why}: the forge offers no ref from which git can fetch the commits of this fork")
         }
-        ExpansionError::Missing(why) if event.kind.is_of_pull_request() => {
+        ExpansionError::Missing(why) if event.kind.builds_pull_request() => {
             return FailureAction::NoRun(format!(
                 "{why}: its branch was deleted or force-pushed before it was read"
             ));
@@ -137,13 +137,13 @@ fn is_run_expected(kind: EventKind) -> bool {
 /// Whether the event's pull request is closed, even if the event is a later one, such as a new label.
 pub(super) fn is_closed(event: &Event) -> bool {
     let payload = contexts::payload(event);
-    contexts::of(&payload, &["action"]) == "closed"
-        || contexts::of(&payload, &["pull_request", "state"]) == "closed"
+    contexts::text_at(&payload, &["action"]) == "closed"
+        || contexts::text_at(&payload, &["pull_request", "state"]) == "closed"
 }
 
 /// A failed run that says why no workflow could run.
 pub(super) fn failed_run(path: &str, why: &str) -> NewRun {
-    let id = workflow::Mint::run_id(&mut Mint { release: Release::FIRST });
+    let id = workflow::Mint::run_id(&mut RunFactory { release: Release::FIRST });
     NewRun::failed(id, path.to_owned(), format!("{path}: {why}"))
 }
 
@@ -192,15 +192,15 @@ mod tests {
         let push = Event {
             commit: "c".to_owned(),
             git_ref: "refs/heads/x".to_owned(),
-            ..Event::of(EventKind::Push)
+            ..Event::new(EventKind::Push)
         };
         assert_eq!(said(missing(&push, 7)), "waits: c was not found");
         let gone = "nothing: c was not found: refs/heads/x was deleted or force-pushed before it was read";
         assert_eq!(said(missing(&push, 8)), gone);
-        let asked = Event::of(EventKind::WorkflowDispatch);
+        let asked = Event::new(EventKind::WorkflowDispatch);
         assert_eq!(said(missing(&asked, 2)), "waits: c was not found");
         assert_eq!(said(missing(&asked, 3)), "failed: workflows: c was not found");
-        let pull = Event { commit: "c".to_owned(), from_fork: true, ..Event::of(EventKind::PullRequest) };
+        let pull = Event { commit: "c".to_owned(), from_fork: true, ..Event::new(EventKind::PullRequest) };
         assert!(
             said(missing(&pull, 8))
                 .starts_with("failed: workflows: c was not found: the forge offers no ref")
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn server_failure_is_retried_for_days_and_a_permanent_error_is_not() {
-        let push = Event { commit: "c".to_owned(), ..Event::of(EventKind::Push) };
+        let push = Event { commit: "c".to_owned(), ..Event::new(EventKind::Push) };
         let outside = |now| {
             next_action(
                 ExpansionError::Unavailable("down".to_owned()),
@@ -225,7 +225,7 @@ mod tests {
         };
         assert_eq!(said(outside(MAX_WAIT_MILLIS - 1)), "waits: down");
         assert_eq!(said(outside(MAX_WAIT_MILLIS)), "failed: workflows: gave up after 7 days: down");
-        let night = delivery(Event::of(EventKind::Schedule), 9);
+        let night = delivery(Event::new(EventKind::Schedule), 9);
         let night = next_action(
             ExpansionError::Unavailable("down".to_owned()),
             &night,

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use domain::{Event, Merge, NewRun};
-use git::{Error, Merged, Mirrors, Source, is_commit_id};
+use git::{Error, MergeResult, Mirrors, Source, is_commit_id};
 use workflow::contexts;
 use workflow::expression::Value;
 
@@ -20,7 +20,7 @@ const MERGE_COMMITS: [&[&str]; 5] = [
 ];
 
 fn is_merged(payload: &Value) -> bool {
-    contexts::of(payload, &["pull_request", "merged"]) == "true"
+    contexts::text_at(payload, &["pull_request", "merged"]) == "true"
 }
 
 /// The merge commit of a pull request. Empty if the payload has none.
@@ -53,9 +53,9 @@ pub(super) async fn try_merge(
     let git_ref = format!("{}/merge", event.git_ref.rsplit_once('/').map_or("", |(number, _)| number));
     let base = event.base_ref.strip_prefix("refs/heads/").unwrap_or(&event.base_ref);
     let why = match mirrors.merge(&source(&event.base_ref, ""), &event.commit, &git_ref, since).await {
-        Ok(Merged::Clean(merge)) => return Ok(Ok(Some(merge))),
-        Ok(Merged::Same) => return Ok(Ok(None)),
-        Ok(Merged::Conflict(why)) => why,
+        Ok(MergeResult::Clean(merge)) => return Ok(Ok(Some(merge))),
+        Ok(MergeResult::Same) => return Ok(Ok(None)),
+        Ok(MergeResult::Conflict(why)) => why,
         Err(Error::NoSuchCommit { .. }) => "there is no such branch".to_owned(),
         Err(error) => return Err(error),
     };
@@ -75,11 +75,11 @@ pub(super) fn conflict_run(run: NewRun, why: &str) -> NewRun {
 /// The base ref of a pull request, then the commits that the base may have had before the merge.
 pub(super) fn base_candidates(event: &Event) -> Vec<String> {
     let payload = contexts::payload(event);
-    let commit_id_at = |path: &[&str]| Some(contexts::of(&payload, path)).filter(|id| is_commit_id(id));
+    let commit_id_at = |path: &[&str]| Some(contexts::text_at(&payload, path)).filter(|id| is_commit_id(id));
     // After a fast-forward, the parent is a commit of the pull request.
     let merge = Some(merge_commit(&payload)).filter(|id| is_merged(&payload) && !id.is_empty());
     let is_head =
-        |id: &String| contexts::of(&payload, &["pull_request", "head", "sha"]).starts_with(id.as_str());
+        |id: &String| contexts::text_at(&payload, &["pull_request", "head", "sha"]).starts_with(id.as_str());
     let parent = merge.filter(|id| !is_head(id)).map(|id| format!("{id}^"));
     let from_payload =
         [commit_id_at(&["pull_request", "merge_base"]), commit_id_at(&["pull_request", "base", "sha"])];

@@ -26,4 +26,4 @@ mod workflow_run;
 pub use expand::expand;
 pub use pins::ActionPins;
 pub use retry::retry_delay;
-pub use sources::Sources;
+pub use sources::WorkflowSources;

@@ -23,7 +23,7 @@ pub(super) fn possibly_newer_commits<'a>(
     let event = &delivery.event;
     // A push without `before` may be a manual request to build an older commit. Pull request events without it do
     // not change the commit.
-    let is_created = || contexts::of(&contexts::payload(event), &["created"]) == "true";
+    let is_created = || contexts::text_at(&contexts::payload(event), &["created"]) == "true";
     let may_be_late = match event.kind {
         EventKind::Push => !event.before.is_empty() || is_created(),
         EventKind::PullRequest => !event.before.is_empty(),
@@ -96,7 +96,7 @@ mod tests {
                 git_ref: "refs/heads/main".to_owned(),
                 before: before.to_owned(),
                 commit: commit.to_owned(),
-                ..Event::of(EventKind::Push)
+                ..Event::new(EventKind::Push)
             };
             let accept = Command::from(domain::AcceptDelivery {
                 id: DeliveryId::from_parts(Timestamp(at), 1),

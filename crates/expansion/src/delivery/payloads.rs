@@ -2,7 +2,7 @@
 
 use domain::limits::MAX_PAYLOAD_BYTES;
 use serde_json::{Map, Value, json};
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 
 /// The payload with its `ref`, if it has one, replaced by the full ref.
 pub(super) fn with_ref(payload: &str, git_ref: &str) -> String {
@@ -16,7 +16,7 @@ pub(super) fn with_ref(payload: &str, git_ref: &str) -> String {
 }
 
 /// The payload with `repository`, which every event has on GitHub. None if it has one, or has no room for it.
-pub(super) fn with_repository(payload: &str, facts: &Facts, default_ref: &str) -> Option<String> {
+pub(super) fn with_repository(payload: &str, facts: &RunFacts, default_ref: &str) -> Option<String> {
     let mut payload: Map<_, _> =
         if payload.is_empty() { Map::new() } else { serde_json::from_str(payload).ok()? };
     let (owner, name) = facts.repository.rsplit_once('/').unwrap_or(("", &facts.repository));
@@ -35,7 +35,7 @@ pub(super) fn with_repository(payload: &str, facts: &Facts, default_ref: &str) -
 
 /// The first of these fields that holds a commit id. Bitbucket shortens ids to 12 digits.
 pub(super) fn commit_at(payload: &workflow::expression::Value, paths: &[&[&str]]) -> Option<String> {
-    let mut values = paths.iter().map(|path| workflow::contexts::of(payload, path));
+    let mut values = paths.iter().map(|path| workflow::contexts::text_at(payload, path));
     values.find(|id| (12..=64).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn repository_is_added_once() -> Result<(), serde_json::Error> {
-        let facts = Facts { repository: "team/app".to_owned(), ..Facts::default() };
+        let facts = RunFacts { repository: "team/app".to_owned(), ..RunFacts::default() };
         let added =
             with_repository(r#"{"schedule":"* * * * *"}"#, &facts, "refs/heads/main").unwrap_or_default();
         let repository = json!({ "name": "app", "full_name": "team/app", "owner": { "login": "team" }, "default_branch": "main" });

@@ -9,18 +9,18 @@ use egress::Refused;
 use git::{CloneUrl, Error, Mirrors};
 use tokio::runtime::Handle;
 use workflow::Remote;
-use workflow::model::Pinned;
+use workflow::model::PinResult;
 
 use super::failure::ExpansionError;
-use crate::published::Rules;
+use crate::published::ActionRules;
 
 pub struct ActionPins {
     mirrors: Mirrors,
-    rules: Arc<Rules>,
+    rules: Arc<ActionRules>,
     /// Private repositories whose actions the runs may use.
     shared: Vec<CloneUrl>,
     /// By repository and ref. All runs of a delivery use the same commits.
-    cache: Mutex<HashMap<String, Pinned>>,
+    cache: Mutex<HashMap<String, PinResult>>,
     /// Why an action could not be looked up now. The runs must then be created again later.
     transient_error: Mutex<Option<ExpansionError>>,
     runtime: Handle,
@@ -28,18 +28,22 @@ pub struct ActionPins {
 
 impl ActionPins {
     /// Must be called inside a Tokio runtime.
-    pub fn new(mirrors: Mirrors, rules: Arc<Rules>, shared: Vec<CloneUrl>) -> Self {
+    pub fn new(mirrors: Mirrors, rules: Arc<ActionRules>, shared: Vec<CloneUrl>) -> Self {
         let (cache, transient_error) = (Mutex::default(), Mutex::default());
         Self { mirrors, rules, shared, cache, transient_error, runtime: Handle::current() }
     }
 
-    pub fn pin(&self, at: &Remote) -> Pinned {
-        let cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&at.place()).cloned();
+    pub fn pin(&self, at: &Remote) -> PinResult {
+        let cache =
+            self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&at.repository_at_ref()).cloned();
         if let Some(cache) = cache {
             return cache;
         }
         let found = self.look_up(at);
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(at.place(), found.clone());
+        self.cache
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(at.repository_at_ref(), found.clone());
         found
     }
 
@@ -47,23 +51,23 @@ impl ActionPins {
         self.rules.prefer_javascript
     }
 
-    fn look_up(&self, at: &Remote) -> Pinned {
+    fn look_up(&self, at: &Remote) -> PinResult {
         // The runs are dropped anyway, and each lookup may take as long as the one that failed.
         if self.transient_error().is_some() {
-            return Pinned::Unknown;
+            return PinResult::Unknown;
         }
         let repository = match self.rules.repository(at, &self.shared) {
             Ok(repository) => repository,
-            Err(why) => return Pinned::Refused(why),
+            Err(why) => return PinResult::Refused(why),
         };
         match self.runtime.block_on(self.mirrors.resolve_action(&repository, &at.git_ref)) {
-            Ok(commit) => Pinned::At(ActionSource {
+            Ok(commit) => PinResult::At(ActionSource {
                 repository: at.repository.clone(),
                 git_ref: at.git_ref.clone(),
                 clone_url: repository.url.redacted(),
                 commit,
             }),
-            Err(error) => Pinned::Refused(self.record_error(error)),
+            Err(error) => PinResult::Refused(self.record_error(error)),
         }
     }
 

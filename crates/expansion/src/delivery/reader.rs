@@ -6,13 +6,13 @@ use std::time::Instant;
 use domain::{ClusterState, Delivery, Event, EventKind, Release, Repo, Triggers};
 use git::{CloneUrl, Error, Mirrors, Source};
 use workflow::NoFiles;
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 
 use super::commit_files::CommitFiles;
 use super::failure::{ExpansionError, failed_run};
 use super::pins::ActionPins;
 use super::runs::{ExpansionInputs, WorkflowSet, Workflows};
-use super::sources::Sources;
+use super::sources::WorkflowSources;
 use super::subject::{self, EventCommit};
 use super::{merging, out_of_order, payloads, skip, trust, workflow_run};
 use crate::contexts::{self, needs};
@@ -22,20 +22,20 @@ use crate::traced::spawn_blocking;
 
 pub(super) async fn read(
     state: &ClusterState,
-    sources: &Sources,
+    sources: &WorkflowSources,
     delivery: &Delivery,
 ) -> Result<ExpansionInputs, ExpansionError> {
     // The deliveries of a removed repository are removed with it. This node just has not applied that yet.
     let gone = || ExpansionError::Unavailable("its repository was removed".to_owned());
     let repo = state.repos.get(&delivery.repo).ok_or_else(gone)?;
     let mirrors = &sources.mirrors;
-    let url = mirrors.url_of(repo).map_err(ExpansionError::Unavailable)?;
+    let url = mirrors.clone_url(repo).map_err(ExpansionError::Unavailable)?;
     DeliveryReader { state, sources, mirrors, delivery, repo, url, since: Instant::now() }.read().await
 }
 
 struct DeliveryReader<'a> {
     state: &'a ClusterState,
-    sources: &'a Sources,
+    sources: &'a WorkflowSources,
     mirrors: &'a Mirrors,
     delivery: &'a Delivery,
     repo: &'a Repo,
@@ -123,11 +123,11 @@ impl DeliveryReader<'_> {
     }
 
     fn builds_merge(&self) -> bool {
-        self.repo.checks.builds_merge && self.delivery.event.kind.is_of_pull_request()
+        self.repo.checks.builds_merge && self.delivery.event.kind.builds_pull_request()
     }
 
     async fn current_commit(&self, git_ref: &str) -> Result<String, Error> {
-        Ok(self.mirrors.look_up(&self.source(git_ref, ""), self.since).await?.commit)
+        Ok(self.mirrors.resolve_ref(&self.source(git_ref, ""), self.since).await?.commit)
     }
 
     /// Why the event must not run, if a later push to its ref was delivered first.
@@ -191,7 +191,7 @@ impl DeliveryReader<'_> {
         }
         let commit = match is_untrusted {
             true => self.current_commit(&event.base_ref).await?,
-            false => event.built().1.to_owned(),
+            false => event.ref_and_commit().1.to_owned(),
         };
         let head = subject::pull_request_source(event, source, is_own);
         if !is_own {
@@ -233,11 +233,12 @@ impl DeliveryReader<'_> {
     ) -> Result<Expand, ExpansionError> {
         use EventKind::{RepositoryDispatch, Schedule, WorkflowDispatch, WorkflowRun};
         let Self { state, sources, delivery, repo, .. } = *self;
-        let requested = files.iter().find(|(path, _)| workflow::is_at(path, &delivery.only_path));
+        let requested =
+            files.iter().find(|(path, _)| workflow::matches_workflow_path(path, &delivery.only_path));
         if let Some((_, bytes)) = requested.filter(|_| event.kind == WorkflowDispatch).cloned() {
             event = sources.isolation.run(FillInputs { event, workflow: bytes }, Arc::new(NoFiles)).await?;
         }
-        let facts = Facts {
+        let facts = RunFacts {
             variables: needs::variables(state, Some(delivery.repo)),
             labels: contexts::cluster_labels(state),
             ..contexts::repository_facts(delivery.repo, repo)

@@ -102,7 +102,7 @@ impl WorkflowSet {
         let mut task = Expand { release: state.release, ..self.task.clone() };
         let counted = self.task.files.iter().filter(|_| state.release >= Release::SECOND);
         task.facts.run_numbers =
-            counted.map(|(path, _)| (path.clone(), state.next_of_workflow(repo, path))).collect();
+            counted.map(|(path, _)| (path.clone(), state.next_workflow_run_number(repo, path))).collect();
         task.facts.run_number = next_run_number(state, repo);
         task
     }

@@ -8,21 +8,21 @@ use git::{Error, Mirrors};
 use super::capacity::{ExpansionCapacity, Reservation};
 use crate::isolation::Isolation;
 use crate::isolation::tasks::WorkflowFiles;
-use crate::published::Rules;
+use crate::published::ActionRules;
 
 /// Where workflow files are read from, and where they are parsed.
 #[derive(Debug, Clone)]
-pub struct Sources {
+pub struct WorkflowSources {
     pub(super) mirrors: Mirrors,
     /// Which actions of other repositories may be used.
-    pub(super) rules: Arc<Rules>,
+    pub(super) rules: Arc<ActionRules>,
     pub(super) isolation: Isolation,
     pub(super) capacity: Arc<ExpansionCapacity>,
 }
 
-impl Sources {
+impl WorkflowSources {
     #[must_use]
-    pub fn new(mirrors: Mirrors, rules: Arc<Rules>, isolation: Isolation) -> Self {
+    pub fn new(mirrors: Mirrors, rules: Arc<ActionRules>, isolation: Isolation) -> Self {
         Self { mirrors, rules, isolation, capacity: Arc::default() }
     }
 

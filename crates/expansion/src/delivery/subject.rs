@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use domain::{Event, EventKind};
-use git::{Error, Mirrors, Point, Source, is_commit_id};
+use git::{Error, Mirrors, ResolvedRef, Source, is_commit_id};
 use workflow::contexts;
 
 use super::failure::{self, ExpansionError};
@@ -32,13 +32,14 @@ pub(super) async fn resolve(
         };
         return Ok(EventCommit { git_ref: event.git_ref.clone(), commit, is_own: true });
     }
-    if event.kind.is_of_pull_request() {
+    if event.kind.builds_pull_request() {
         return resolve_pull_request(mirrors, event, &named).await;
     }
     if matches!(event.kind, EventKind::Deployment | EventKind::DeploymentStatus) {
         return resolve_deployment(mirrors, &named, since).await;
     }
-    let Point { git_ref, commit } = match event.commit.is_empty() || event.kind.is_of_default_branch() {
+    let ResolvedRef { git_ref, commit } = match event.commit.is_empty() || event.kind.builds_default_branch()
+    {
         true => mirrors.ensure(&named).await?,
         false => mirrors.ensure_on_ref(&named).await?,
     };
@@ -53,8 +54,8 @@ async fn resolve_pull_request(
     event: &Event,
     named: &Source,
 ) -> Result<EventCommit, ExpansionError> {
-    let Point { git_ref, commit } = mirrors.ensure(named).await?;
-    let is_own = event.has_foreign_head() || mirrors.is_seen(named, &commit).await?;
+    let ResolvedRef { git_ref, commit } = mirrors.ensure(named).await?;
+    let is_own = event.has_foreign_head() || mirrors.is_on_branch_or_tag(named, &commit).await?;
     if !event.has_foreign_head() && !failure::is_closed(event) {
         if !is_own {
             return Err(on_no_branch(&commit));
@@ -78,13 +79,13 @@ async fn resolve_deployment(
     since: Instant,
 ) -> Result<EventCommit, ExpansionError> {
     let commit = mirrors.ensure(named).await?.commit;
-    if !mirrors.is_seen(named, &commit).await? {
+    if !mirrors.is_on_branch_or_tag(named, &commit).await? {
         return Err(on_no_branch(&commit));
     }
     let containing = async {
         // GitHub does not say whether a branch or a tag was deployed.
-        let Point { git_ref, .. } =
-            mirrors.look_up(&Source { commit: String::new(), ..named.clone() }, since).await?;
+        let ResolvedRef { git_ref, .. } =
+            mirrors.resolve_ref(&Source { commit: String::new(), ..named.clone() }, since).await?;
         mirrors.ensure_on_ref(&Source { git_ref, ..named.clone() }).await
     };
     let found = if named.git_ref.is_empty() { None } else { Some(containing.await) };
@@ -113,7 +114,7 @@ pub(super) fn pull_request_source(
         return None;
     }
     let payload = contexts::payload(event);
-    let number = contexts::of(&payload, &["pull_request", "number"]);
-    let commit = contexts::of(&payload, &["pull_request", "head", "sha"]);
+    let number = contexts::text_at(&payload, &["pull_request", "number"]);
+    let commit = contexts::text_at(&payload, &["pull_request", "head", "sha"]);
     Some(source(&format!("refs/pull/{number}/head"), &commit))
 }

@@ -1,6 +1,6 @@
 //! Gathers the facts that decide an event's trust level, from the git server and the state.
 
-use domain::{ClusterState, Event, EventKind, Repo, TrustLevel, TrustSettings, Verified};
+use domain::{ClusterState, Event, EventKind, Repo, TrustLevel, TrustSettings, VerifiedFacts};
 use git::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;
@@ -23,8 +23,8 @@ pub(super) async fn verify(
     event: &Event,
     source: Source,
     default_ref: String,
-) -> Result<Verified, Error> {
-    let is_protected = repo.protects(event.built().0, &default_ref);
+) -> Result<VerifiedFacts, Error> {
+    let is_protected = repo.protects(event.ref_and_commit().0, &default_ref);
     let cause = event.cause.and_then(|run| state.runs.get(&run)).map(|run| &run.event);
     let level = TrustLevel::decide(event, is_protected, cause.map(|cause| cause.trust()));
     let pull_request_head = match cause {
@@ -32,7 +32,7 @@ pub(super) async fn verify(
         Some(cause) => cause.status_commit().to_owned(),
         None => pull_request_head(mirrors, event, source).await?,
     };
-    Ok(Verified { level, is_protected, default_ref, pull_request_head })
+    Ok(VerifiedFacts { level, is_protected, default_ref, pull_request_head })
 }
 
 /// Warnings for the workflow files that seem to use an id of the forge which nobody has registered, with their paths.
@@ -81,5 +81,5 @@ fn commented_pull_request(payload: &Value) -> Option<u64> {
     let Value::Object(fields) = payload else { return None };
     let Value::Object(issue) = fields.get("issue")? else { return None };
     let is_pull_request = matches!(issue.get("pull_request"), Some(Value::Object(_)));
-    contexts::of(payload, &["issue", "number"]).parse().ok().filter(|_| is_pull_request)
+    contexts::text_at(payload, &["issue", "number"]).parse().ok().filter(|_| is_pull_request)
 }

@@ -41,8 +41,8 @@ pub(super) fn payload(state: &ClusterState, cause: RunId, event_payload: &str) -
 /// The run's branch, as GitHub defines it: the head branch for a pull request, the tag's name for a tag.
 fn head_branch(event: &Event) -> String {
     let git_ref = &event.git_ref;
-    if event.kind.is_of_pull_request() || event.kind == EventKind::PullRequestTarget {
-        let head = contexts::of(&contexts::payload(event), &["pull_request", "head", "ref"]);
+    if event.kind.builds_pull_request() || event.kind == EventKind::PullRequestTarget {
+        let head = contexts::text_at(&contexts::payload(event), &["pull_request", "head", "ref"]);
         return if head.is_empty() { git_ref.clone() } else { head };
     }
     let named = ["refs/heads/", "refs/tags/"].into_iter().find_map(|kind| git_ref.strip_prefix(kind));
@@ -59,7 +59,7 @@ mod tests {
             head_branch(&Event {
                 git_ref: git_ref.to_owned(),
                 payload: payload.to_owned(),
-                ..Event::of(kind)
+                ..Event::new(kind)
             })
         };
         assert_eq!(at(EventKind::Push, "refs/heads/feature/x", ""), "feature/x");

@@ -11,7 +11,7 @@ use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpabl
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use workflow::Remote;
-use workflow::model::{Files, Pinned};
+use workflow::model::{Files, PinResult};
 
 use super::messages::{self, Header, Lookup, Request};
 use super::tasks::{AnyTask, Repository, Task};
@@ -104,8 +104,8 @@ impl Files for RemoteRepository {
         self.ask(Lookup::File(uses.to_owned()))?
     }
 
-    fn pin(&self, at: &Remote) -> Pinned {
-        self.ask(Lookup::Pin(at.clone())).unwrap_or(Pinned::Unknown)
+    fn pin(&self, at: &Remote) -> PinResult {
+        self.ask(Lookup::Pin(at.clone())).unwrap_or(PinResult::Unknown)
     }
 
     fn remote_file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use domain::{Action, Event, LateAction, NewRun, Release, Triggers, Undecided, Variables, Verdict};
+use domain::{Action, DeferredAction, Event, NewRun, Release, Triggers, UndecidedSpec, Variables, Verdict};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use workflow::contexts::Facts;
-use workflow::graph::{Before, Outcome};
+use workflow::contexts::RunFacts;
+use workflow::graph::{Outcome, UpstreamJobs};
 use workflow::model::Files;
-use workflow::{Asked, NoFiles, Occasion};
+use workflow::{DecisionInput, ExpansionInput, NoFiles};
 
 use crate::contexts::needs::Needs;
-use crate::mint::Mint;
+use crate::run_factory::RunFactory;
 
 /// The workflow files of a commit: path and bytes.
 pub type WorkflowFiles = Arc<[(String, Vec<u8>)]>;
@@ -63,7 +63,7 @@ pub struct Expand {
     pub files: WorkflowFiles,
     pub event: Event,
     pub only_path: Arc<str>,
-    pub facts: Facts,
+    pub facts: RunFacts,
     pub release: Release,
 }
 
@@ -74,8 +74,8 @@ impl Task for Expand {
         faults::exhaust_memory();
         let Self { files, event, only_path, facts, release } = &self;
         let occasion =
-            Occasion { event, only_path, facts, files: repository, changed: &|| repository.changed() };
-        let runs = workflow::expand(files, &occasion, &mut Mint { release: *release });
+            ExpansionInput { event, only_path, facts, files: repository, changed: &|| repository.changed() };
+        let runs = workflow::expand(files, &occasion, &mut RunFactory { release: *release });
         // Before release 0.3, one large run would make the command for all of them too large.
         let limit = domain::limits::spec_bytes(*release);
         let small_enough = |run: NewRun| match run.specs.iter().map(|spec| spec.0.len()).sum::<usize>() {
@@ -122,14 +122,14 @@ impl Task for FillInputs {
     }
 }
 
-/// Decides a job that depends on how others ended. See [`Asked`].
+/// Decides a job that depends on how others ended. See [`DecisionInput`].
 #[derive(Serialize, Deserialize)]
 pub struct Decide {
-    pub undecided: Undecided,
+    pub undecided: UndecidedSpec,
     pub key: String,
     pub contexts: String,
     pub event: Arc<Event>,
-    pub facts: Facts,
+    pub facts: RunFacts,
     pub before: Vec<(String, Outcome)>,
     pub cancelled: bool,
     pub needs: Needs,
@@ -147,16 +147,16 @@ impl Task for Decide {
             Err(reason) => return Verdict::Fail { reason },
         };
         let jobs = before.iter().map(|(name, outcome)| (name.as_str(), *outcome)).collect();
-        let before = &Before { jobs, cancelled: *cancelled };
-        let asked = Asked { undecided, key, contexts, event, facts, before, needs: &needs };
-        workflow::decide(&asked, &Mint { release: *release }).for_release(*release)
+        let before = &UpstreamJobs { jobs, cancelled: *cancelled };
+        let asked = DecisionInput { undecided, key, contexts, event, facts, before, needs: &needs };
+        workflow::decide(&asked, &RunFactory { release: *release }).for_release(*release)
     }
 }
 
 /// Reads the action of a step that a running job has reached.
 #[derive(Serialize, Deserialize)]
 pub struct ReadAction {
-    pub late: LateAction,
+    pub late: DeferredAction,
     pub inputs: Variables,
 }
 
@@ -164,6 +164,6 @@ impl Task for ReadAction {
     type Output = Result<Action, String>;
 
     fn perform(self, repository: &dyn Repository) -> Self::Output {
-        workflow::late_action(&self.late, &self.inputs, repository)
+        workflow::compile_runtime_action(&self.late, &self.inputs, repository)
     }
 }

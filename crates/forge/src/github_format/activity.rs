@@ -14,7 +14,7 @@ use crate::body::{no_run, unsupported_event};
 use crate::event::RefKind;
 use crate::json::{self, Flag, Object, Text};
 use crate::refs::{self, CommitId};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 /// The events, and the field of the payload that each is about.
 const EVENTS: [(EventKind, &str); 23] = [
@@ -81,7 +81,7 @@ struct TopLevelFields {
 type Body = BTreeMap<String, Object<Subject>>;
 
 /// Reads an event by GitHub's name.
-pub(crate) fn parse_event(event: &str, json: &[u8]) -> Result<ParsedEvent, Rejected> {
+pub(crate) fn parse_event(event: &str, json: &[u8]) -> Result<ParsedEvent, WebhookError> {
     let Some((kind, field)) = EVENTS.iter().find(|(kind, _)| kind.as_str() == event) else {
         return Ok(unsupported_event(event));
     };
@@ -146,7 +146,7 @@ fn reason_to_ignore(
 }
 
 /// Makes a release build its tag.
-pub(crate) fn target_release_tag(activity: Activity, tag: &str) -> Result<ParsedEvent, Rejected> {
+pub(crate) fn target_release_tag(activity: Activity, tag: &str) -> Result<ParsedEvent, WebhookError> {
     if tag.is_empty() {
         return Ok(no_run("the release has no tag"));
     }
@@ -154,7 +154,7 @@ pub(crate) fn target_release_tag(activity: Activity, tag: &str) -> Result<Parsed
     Ok(activity.with_target(BuildTarget::Ref { git_ref, commit: String::new() }).into_parsed())
 }
 
-fn target_merge_group(activity: Activity, group: &Subject) -> Result<ParsedEvent, Rejected> {
+fn target_merge_group(activity: Activity, group: &Subject) -> Result<ParsedEvent, WebhookError> {
     let push = match refs::parse_ref_update(&group.head_ref, "", &group.head_sha)? {
         Ok(push) => push,
         Err(other) => return Ok(other),

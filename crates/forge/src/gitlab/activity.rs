@@ -15,7 +15,7 @@ use crate::body::{no_run, unsupported_event};
 use crate::event::Person;
 use crate::github_format::activity::target_release_tag;
 use crate::json::{self, List, Number, Object, Text};
-use crate::{ParsedEvent, Rejected};
+use crate::{ParsedEvent, WebhookError};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -95,8 +95,8 @@ pub(super) fn parse_event(
     kind: &str,
     json: &[u8],
     author: &Person,
-    request: impl FnOnce() -> Result<ParsedEvent, Rejected>,
-) -> Result<ParsedEvent, Rejected> {
+    request: impl FnOnce() -> Result<ParsedEvent, WebhookError>,
+) -> Result<ParsedEvent, WebhookError> {
     let body: Body = json::read(json)?;
     if kind == "release" {
         return parse_release(&body);
@@ -114,7 +114,7 @@ pub(super) fn parse_event(
     }
 }
 
-fn parse_release(body: &Body) -> Result<ParsedEvent, Rejected> {
+fn parse_release(body: &Body) -> Result<ParsedEvent, WebhookError> {
     let action = match &*body.action {
         "create" => "published",
         "update" => "edited",

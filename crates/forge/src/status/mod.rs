@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use crate::Forge;
 
 pub use dispatch::request;
-pub use response::{Next, next};
+pub use response::{RetryDecision, classify_response};
 
 /// The state of the build of a commit. Not every forge distinguishes all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

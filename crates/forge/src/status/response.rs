@@ -15,16 +15,16 @@ const DEFAULT_WAIT_SECONDS: u64 = 60;
 
 /// What to do after an answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Next {
+pub enum RetryDecision {
     /// The forge has accepted the status.
     Done,
     /// Send the same request again.
-    Again {
+    Retry {
         /// Wait this many seconds first, at most an hour. 0 when the forge does not say.
         after_seconds: u64,
     },
     /// Give up: the forge will never accept this request.
-    Never {
+    GiveUp {
         /// The answer, and what may help.
         why: String,
     },
@@ -33,22 +33,30 @@ pub enum Next {
 /// Interprets an answer: its status code, its headers, the beginning of its body, and the time in seconds
 /// since 1970. Pass 503 when there was no answer.
 #[must_use]
-pub fn next(forge: Forge, code: u16, headers: &dyn Headers, body: &[u8], now: u64) -> Next {
+pub fn classify_response(
+    forge: Forge,
+    code: u16,
+    headers: &dyn Headers,
+    body: &[u8],
+    now: u64,
+) -> RetryDecision {
     let body_text = String::from_utf8_lossy(&body[..body.len().min(1000)]);
-    let never = |what: &str| Next::Never {
+    let never = |what: &str| RetryDecision::GiveUp {
         why: format!("{code} from {}: {what}: {}", forge.as_str(), excerpt(&one_line(&body_text))),
     };
     let wait = requested_wait(headers, now);
     match code {
-        200..=299 => Next::Done,
+        200..=299 => RetryDecision::Done,
         // The status is already in this state or a later one. GitLab refuses to go back to an earlier state.
-        400 if forge == Forge::GitLab && body_text.contains("Cannot transition status") => Next::Done,
+        400 if forge == Forge::GitLab && body_text.contains("Cannot transition status") => {
+            RetryDecision::Done
+        }
         300..=399 => never("the API or the repository has moved; correct its URL or name"),
         // GitHub also reports rate limits as 403, some of them without a header.
         403 if wait.is_some() || body_text.to_ascii_lowercase().contains("rate limit") => {
-            Next::Again { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) }
+            RetryDecision::Retry { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) }
         }
-        429 => Next::Again { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) },
+        429 => RetryDecision::Retry { after_seconds: wait.unwrap_or(DEFAULT_WAIT_SECONDS) },
         401 => never("the token was not accepted"),
         403 => never("the token may not set statuses"),
         404 => never("repository or commit not found, or the token may not see it"),
@@ -60,7 +68,7 @@ pub fn next(forge: Forge, code: u16, headers: &dyn Headers, body: &[u8], now: u6
             never("the forge does not have the commit")
         }
         // Temporary: a conflict, a timeout, or an error of the server.
-        408 | 409 | 425 | 500..=599 => Next::Again { after_seconds: wait.unwrap_or(0) },
+        408 | 409 | 425 | 500..=599 => RetryDecision::Retry { after_seconds: wait.unwrap_or(0) },
         _ => never("the forge refused the status"),
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use forge::{Forge, Received, Rejected, receive};
+use forge::{Forge, Webhook, WebhookError, receive};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
@@ -80,6 +80,6 @@ pub fn headers(forge: Forge, event: &str, body: &[u8]) -> Sent {
 }
 
 /// Receives a webhook with valid headers and signature of the forge.
-pub fn send(forge: Forge, event: &str, body: &[u8]) -> Result<Received, Rejected> {
+pub fn send(forge: Forge, event: &str, body: &[u8]) -> Result<Webhook, WebhookError> {
     receive(&headers(forge, event, body), body, SECRET, NOW)
 }

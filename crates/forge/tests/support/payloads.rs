@@ -1,6 +1,6 @@
 //! Test support: sample bodies of each forge, and helpers for the results.
 
-use forge::{Event, Forge, ParsedEvent, PullRequest, Push, Received, Rejected};
+use forge::{Event, Forge, ParsedEvent, PullRequest, Push, Webhook, WebhookError};
 use serde_json::{Value, json};
 
 use super::{SHA, send};
@@ -98,19 +98,19 @@ pub fn pull_request(forge: Forge) -> Option<(&'static str, Value)> {
     })
 }
 
-pub fn sent(forge: Forge, event: &str, body: &Value) -> Result<Received, Rejected> {
+pub fn sent(forge: Forge, event: &str, body: &Value) -> Result<Webhook, WebhookError> {
     send(forge, event, body.to_string().as_bytes())
 }
 
-pub fn only_push(received: &Received) -> &Push {
-    match &received.what[..] {
+pub fn only_push(received: &Webhook) -> &Push {
+    match &received.events[..] {
         [ParsedEvent::Event(Event::Push(push))] => push,
         other => panic!("{other:?}"),
     }
 }
 
-pub fn only_request(received: &Received) -> &PullRequest {
-    match &received.what[..] {
+pub fn only_request(received: &Webhook) -> &PullRequest {
+    match &received.events[..] {
         [ParsedEvent::Event(Event::PullRequest(request))] => request,
         other => panic!("{other:?}"),
     }

@@ -112,7 +112,7 @@ impl Server {
             Some(configured_url) => {
                 let parsed = CloneUrl::parse(configured_url)
                     .map_err(|error| format!(".lfsconfig: invalid URL: {error}"))?;
-                if parsed.has_password() || !parsed.is_beside(url) {
+                if parsed.has_password() || !parsed.has_same_origin(url) {
                     let why =
                         "is refused: it names another server than the repository's, or has a password in it";
                     return Err(format!(".lfsconfig: {} {why}", parsed.redacted()));

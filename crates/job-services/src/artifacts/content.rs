@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Seek};
 
 use domain::Pack;
-use storage::artifacts::{Watcher, pack_zip};
+use storage::artifacts::{ProgressCallback, pack_zip};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
@@ -27,17 +27,17 @@ pub(crate) fn limit(job: &Job) -> Limit {
 /// Stores the files of a zip. With a name, stores the content itself as one file. Blocking.
 pub(super) fn pack(job: &Job, mut content: File, file_name: Option<&str>) -> Result<Pack, Error> {
     if let Some(name) = file_name {
-        job.blobs().check_room(content.metadata()?.len())?;
+        job.blobs().check_free_space(content.metadata()?.len())?;
         content = wrap_in_zip(content, name, tempfile::tempfile_in(&job.directory)?)?;
     }
     Ok(pack_zip(content, job.limits.artifact, &job.blobs(), quota_watcher(job))?)
 }
 
 /// Fails as soon as the artifact is too large for what is left of the repository's quota.
-pub(super) fn quota_watcher(job: &Job) -> Watcher {
+pub(super) fn quota_watcher(job: &Job) -> ProgressCallback {
     let max = job.limits.artifacts_quota.unwrap_or(u64::MAX);
     let quota = Limit { max, description: "bytes in a repository's artifacts (artifacts.repository_mib)" };
-    let used = job.state().artifact_bytes_beside(job.attempt);
+    let used = job.state().artifact_quota_used(job.attempt);
     Box::new(move |stored| {
         quota
             .check(used.saturating_add(stored))

@@ -14,7 +14,7 @@ use replication::IndexError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use storage::artifacts::named::check_name;
-use storage::artifacts::zip_of;
+use storage::artifacts::stream_zip;
 use storage::blobs::blocking;
 use tokio::sync::Semaphore;
 
@@ -200,7 +200,7 @@ pub(crate) async fn download(job: &Job, id: &str) -> Result<Response, Error> {
             (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), entry.pack))
         });
     let (name, pack) = found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
-    let mut zip = zip_of(Arc::new(job.storage.clone()), pack);
+    let mut zip = stream_zip(Arc::new(job.storage.clone()), pack);
     // If no copy can be read, the status says so.
     let first = zip.try_next().await?;
     let response = response::stream(ZIP, stream::iter(first.map(Ok)).chain(zip).boxed());

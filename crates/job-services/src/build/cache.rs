@@ -153,7 +153,7 @@ impl BuildCache {
             if lock(&cache.catalog).find(key, |known| known.checksum == checksum).is_some() {
                 return Ok(());
             }
-            cache.job.blobs().check_room(size)?;
+            cache.job.blobs().check_free_space(size)?;
             cache.append(key, checksum, files::pieces(file.as_file(), size))
         });
         Ok(added.await?)
@@ -265,7 +265,7 @@ impl BuildCache {
         let (bytes, cache) =
             (Bytes::from(self.job.storage.read_to_vec(blob, 0..blob.size).await?), Arc::clone(self));
         blocking(move || {
-            cache.job.blobs().check_room(blob.size)?;
+            cache.job.blobs().check_free_space(blob.size)?;
             let objects = lock(&cache.catalog).segment_objects(segment);
             objects.into_iter().try_for_each(|(key, object)| {
                 let content = bytes.slice(object.offset as usize..(object.offset + object.size) as usize);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 use domain::Blob;
 use sha2::{Digest, Sha256};
-use storage::blobs::{Blobs, Source, damaged};
+use storage::blobs::{Blobs, Source, damaged_blob_error};
 
 use crate::files;
 
@@ -98,14 +98,14 @@ pub(super) async fn records(source: &impl Source, blob: Blob) -> io::Result<Vec<
     let start = count
         .filter(|count| *count <= MAX_OBJECTS as u64)
         .and_then(|count| end.checked_sub(count * RECORD_BYTES));
-    let start = start.ok_or_else(|| damaged(blob))?;
+    let start = start.ok_or_else(|| damaged_blob_error(blob))?;
     let decode = |mut record: &[u8]| {
         let (key, checksum) = (record.get_u128().to_be_bytes(), record.get_u128().to_be_bytes());
         let object = Object { checksum, offset: record.get_u64_le(), size: record.get_u64_le() };
         if object.offset.saturating_add(object.size) <= start {
             Ok((key, object))
         } else {
-            Err(damaged(blob))
+            Err(damaged_blob_error(blob))
         }
     };
     source

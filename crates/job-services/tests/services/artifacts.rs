@@ -148,7 +148,7 @@ fn push_two_jobs(cluster: &Cluster) {
         panic!("not assigned")
     };
     let runs =
-        vec![NewRun::of(RunId(1), "ci", ["a", "b"].map(NewJob::named).into(), vec![SpecBytes([1].into())])];
+        vec![NewRun::new(RunId(1), "ci", ["a", "b"].map(NewJob::named).into(), vec![SpecBytes([1].into())])];
     let (triggers, numbers_from) = (None, None);
     cluster.apply(Command::from(domain::ExpandDelivery {
         delivery,

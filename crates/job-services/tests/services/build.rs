@@ -122,7 +122,7 @@ async fn small_segments_are_merged_and_evict_only_each_other() {
     let merged = segments(&cluster).remove(16);
     for n in 1..limits::MAX_SEGMENTS {
         let entry = CacheEntry { scope: format!("refs/heads/{n}"), ..merged.clone() };
-        cluster.apply(Command::from(domain::PutCache { repo: REPO, entry, most_bytes: LIMITS.caches_quota }));
+        cluster.apply(Command::from(domain::PutCache { repo: REPO, entry, max_bytes: LIMITS.caches_quota }));
     }
     assert_eq!(segments(&cluster)[0], merged);
     for name in &names {

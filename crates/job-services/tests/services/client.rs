@@ -37,11 +37,11 @@ pub fn cluster() -> Cluster {
 }
 
 pub fn push(branch: &str) -> Event {
-    Event { git_ref: format!("refs/heads/{branch}"), ..Event::of(EventKind::Push) }
+    Event { git_ref: format!("refs/heads/{branch}"), ..Event::new(EventKind::Push) }
 }
 
 pub fn fork() -> Event {
-    Event { git_ref: "refs/pull/1/head".to_owned(), from_fork: true, ..Event::of(EventKind::PullRequest) }
+    Event { git_ref: "refs/pull/1/head".to_owned(), from_fork: true, ..Event::new(EventKind::PullRequest) }
 }
 
 pub struct Client {
@@ -91,7 +91,7 @@ impl Client {
         let access = Access::new(([127, 0, 0, 1], 1).into());
         let directory = cluster.dir.path().join(fence.to_string());
         std::fs::create_dir(&directory).unwrap();
-        let verified = domain::Verified {
+        let verified = domain::VerifiedFacts {
             level: event.trust(),
             is_protected: false,
             default_ref: "refs/heads/main".to_owned(),

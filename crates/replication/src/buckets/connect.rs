@@ -19,7 +19,7 @@ const ONE_LINE: [&str; 6] =
     ["access_key_id", "secret_access_key", "account_key", "account_name", "token", "region"];
 
 #[derive(Debug, thiserror::Error)]
-pub enum BadBucket {
+pub enum InvalidBucket {
     #[error(
         "expected s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or az://CONTAINER/FOLDER; \
          a server's address and credentials belong in the options"
@@ -34,7 +34,7 @@ pub enum BadBucket {
 }
 
 // Not `#[from]`: the message contains the cause already.
-impl From<object_store::Error> for BadBucket {
+impl From<object_store::Error> for InvalidBucket {
     fn from(error: object_store::Error) -> Self {
         Self::Options(error)
     }
@@ -75,14 +75,14 @@ macro_rules! build {
 
 impl Bucket {
     /// Sends no request yet. `options` override the provider's usual environment variables.
-    pub fn connect(url: &str, options: &BTreeMap<String, String>) -> Result<Self, BadBucket> {
+    pub fn connect(url: &str, options: &BTreeMap<String, String>) -> Result<Self, InvalidBucket> {
         // An error means that a provider is installed already.
         drop(rustls::crypto::ring::default_provider().install_default());
-        let url = Url::parse(url).map_err(|_| BadBucket::Url)?;
+        let url = Url::parse(url).map_err(|_| InvalidBucket::Url)?;
         let name = url.host_str().filter(|name| *name == url.authority() && url.query().is_none());
         let is_plain = |name: &&str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-        let name = name.filter(is_plain).ok_or(BadBucket::Url)?;
-        let folder = Path::from_url_path(url.path()).map_err(|_| BadBucket::Url)?;
+        let name = name.filter(is_plain).ok_or(InvalidBucket::Url)?;
+        let folder = Path::from_url_path(url.path()).map_err(|_| InvalidBucket::Url)?;
         let store: Arc<dyn ObjectStore> = match url.scheme() {
             "s3" => {
                 // Objects are deleted one by one, and not every server that imitates S3 has bulk deletes.
@@ -91,7 +91,7 @@ impl Bucket {
             }
             "gs" => build!(GoogleCloudStorageBuilder::from_env().with_bucket_name(name), options, "base_url"),
             "az" => build!(MicrosoftAzureBuilder::from_env().with_container_name(name), options, "endpoint"),
-            _ => return Err(BadBucket::Url),
+            _ => return Err(InvalidBucket::Url),
         };
         Ok(Self { store: Arc::new(PrefixStore::new(store, folder)) })
     }
@@ -103,13 +103,16 @@ fn retry() -> RetryConfig {
 }
 
 /// A value that was read from a file often ends with a line break.
-fn one_line<'a>(key: &'static str, value: &'a str) -> Result<&'a str, BadBucket> {
+fn one_line<'a>(key: &'static str, value: &'a str) -> Result<&'a str, InvalidBucket> {
     Some(value.trim())
         .filter(|value| !value.contains(char::is_control))
-        .ok_or(BadBucket::ControlCharacter(key))
+        .ok_or(InvalidBucket::ControlCharacter(key))
 }
 
 /// The library accepts any text, and panics at the first request if it is no URL.
-fn parse_endpoint(text: &str) -> Result<Url, BadBucket> {
-    Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or(BadBucket::Endpoint)
+fn parse_endpoint(text: &str) -> Result<Url, InvalidBucket> {
+    Url::parse(text)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"))
+        .ok_or(InvalidBucket::Endpoint)
 }

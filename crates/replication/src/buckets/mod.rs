@@ -15,7 +15,7 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, WriteMultipart};
 
-pub use connect::BadBucket;
+pub use connect::InvalidBucket;
 use download::Download;
 
 /// Size of the parts of an upload. S3 takes none below 5 MiB, and no more than `MAX_PARTS`.

@@ -17,7 +17,7 @@ use raft_store::replica::SharedReplica;
 use storage::blobs::ByteStream;
 use transport::{Dialer, PeerName, Protocol};
 
-use super::{Peers, Wanted};
+use super::{BulkRequest, Peers};
 
 /// Largest HTTP/2 frame. The default of 16 KiB costs a wake-up for each.
 const FRAME_BYTES: u32 = 256 * 1024;
@@ -28,9 +28,9 @@ pub enum FetchError {
     #[error("it is not a member of the cluster")]
     UnknownNode,
     #[error("it does not have the data")]
-    NotThere,
+    NotFound,
     #[error("not enough disk space")]
-    NoRoom,
+    DiskFull,
     #[error(transparent)]
     Unreachable(transport::Error),
     /// The library's error, or the node's own words.
@@ -42,7 +42,7 @@ pub enum FetchError {
 
 impl From<FetchError> for io::Error {
     fn from(error: FetchError) -> Self {
-        let is_gone = matches!(error, FetchError::NotThere | FetchError::UnknownNode);
+        let is_gone = matches!(error, FetchError::NotFound | FetchError::UnknownNode);
         Self::new(if is_gone { io::ErrorKind::NotFound } else { io::ErrorKind::Other }, error)
     }
 }
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Client {
 }
 
 impl Peers for Client {
-    fn fetch(&self, node: NodeId, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+    fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         self.request(node, wanted).boxed()
     }
 }
@@ -73,7 +73,7 @@ impl Client {
         Self { dialer, replica, timeout }
     }
 
-    async fn request(&self, node: NodeId, wanted: Wanted) -> Result<ByteStream, FetchError> {
+    async fn request(&self, node: NodeId, wanted: BulkRequest) -> Result<ByteStream, FetchError> {
         let broken = FetchError::Broken;
         let record = self.replica.state().nodes.get(&node).cloned().ok_or(FetchError::UnknownNode)?;
         let peer: PeerName = record.name.as_str().parse().map_err(|_| FetchError::UnknownNode)?;
@@ -106,8 +106,8 @@ impl Client {
         let response = response.map_err(|e| broken(e.to_string()))?;
         match response.status() {
             StatusCode::OK => {}
-            StatusCode::NOT_FOUND => return Err(FetchError::NotThere),
-            StatusCode::INSUFFICIENT_STORAGE => return Err(FetchError::NoRoom),
+            StatusCode::NOT_FOUND => return Err(FetchError::NotFound),
+            StatusCode::INSUFFICIENT_STORAGE => return Err(FetchError::DiskFull),
             status => return Err(broken(format!("status {status}"))),
         }
         let mut body = response.into_body();

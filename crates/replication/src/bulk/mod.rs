@@ -14,23 +14,23 @@ use crate::logs::LogRequest;
 pub use client::{Client, FetchError};
 pub use server::serve;
 
-/// The answer to [`Wanted::Copy`] once the copy is synced. Any other text is an error.
+/// The answer to [`BulkRequest::Copy`] once the copy is synced. Any other text is an error.
 pub(crate) const COPIED: &str = "copied";
 
 /// Serves this node's logs and blobs to other nodes.
-pub trait Shelf: Send + Sync + 'static {
-    fn serve(&self, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>>;
+pub trait BulkService: Send + Sync + 'static {
+    fn serve(&self, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>>;
 }
 
 /// Fetches logs and blobs from other nodes.
 pub trait Peers: Send + Sync + 'static {
     /// If the node is lost during the transfer, the stream ends with an error.
-    fn fetch(&self, node: NodeId, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>>;
+    fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>>;
 }
 
 /// What to ask of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
+pub enum BulkRequest {
     /// A log that is not sealed.
     Log(LogRequest),
     /// A blob, as the first release asks for it.
@@ -49,7 +49,7 @@ pub enum Wanted {
     },
 }
 
-impl Wanted {
+impl BulkRequest {
     fn method(&self) -> Method {
         if matches!(self, Self::Copy { .. }) { Method::POST } else { Method::GET }
     }
@@ -87,15 +87,15 @@ mod tests {
     fn wanted_round_trips_through_its_path_and_other_paths_are_refused() {
         let blob = Blob { digest: [0xab; 32], size: 7 };
         for wanted in [
-            Wanted::Whole { digest: blob.digest },
-            Wanted::Range { blob, start: 1, end: u64::MAX },
-            Wanted::Copy { blob, from: NodeId(9) },
+            BulkRequest::Whole { digest: blob.digest },
+            BulkRequest::Range { blob, start: 1, end: u64::MAX },
+            BulkRequest::Copy { blob, from: NodeId(9) },
         ] {
-            assert_eq!(Wanted::parse(&wanted.path()), Some(wanted));
-            assert_eq!(Wanted::parse(&format!("{}/x", wanted.path())), None);
+            assert_eq!(BulkRequest::parse(&wanted.path()), Some(wanted));
+            assert_eq!(BulkRequest::parse(&format!("{}/x", wanted.path())), None);
         }
         for bad in ["", "/", "/logs", "/artifacts/..", "/artifacts/abcd", "/logs/a/1/0/0", "/etc/passwd"] {
-            assert_eq!(Wanted::parse(bad), None, "{bad:?}");
+            assert_eq!(BulkRequest::parse(bad), None, "{bad:?}");
         }
     }
 }

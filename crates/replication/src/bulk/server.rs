@@ -15,12 +15,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use storage::blobs::ByteStream;
 use transport::Link;
 
-use super::{FetchError, Shelf, Wanted};
+use super::{BulkRequest, BulkService, FetchError};
 
 type Body = StreamBody<futures::stream::BoxStream<'static, io::Result<Frame<bytes::Bytes>>>>;
 
 /// Returns when the link is closed. A link that is silent for `keep_alive` gets a ping, and as long to answer.
-pub async fn serve(link: Link, shelf: Arc<dyn Shelf>, keep_alive: Duration) {
+pub async fn serve(link: Link, shelf: Arc<dyn BulkService>, keep_alive: Duration) {
     let peer = link.peer.clone();
     let service = service_fn(move |request| {
         let shelf = Arc::clone(&shelf);
@@ -37,8 +37,8 @@ pub async fn serve(link: Link, shelf: Arc<dyn Shelf>, keep_alive: Duration) {
     }
 }
 
-async fn answer(shelf: &dyn Shelf, request: Request<Incoming>) -> Response<Body> {
-    let Some(wanted) = Wanted::parse(request.uri().path()) else {
+async fn answer(shelf: &dyn BulkService, request: Request<Incoming>) -> Response<Body> {
+    let Some(wanted) = BulkRequest::parse(request.uri().path()) else {
         return reply(StatusCode::BAD_REQUEST, None);
     };
     if request.method() != wanted.method() {
@@ -46,8 +46,8 @@ async fn answer(shelf: &dyn Shelf, request: Request<Incoming>) -> Response<Body>
     }
     match shelf.serve(wanted).await {
         Ok(bytes) => reply(StatusCode::OK, Some(bytes)),
-        Err(FetchError::NotThere) => reply(StatusCode::NOT_FOUND, None),
-        Err(FetchError::NoRoom) => reply(StatusCode::INSUFFICIENT_STORAGE, None),
+        Err(FetchError::NotFound) => reply(StatusCode::NOT_FOUND, None),
+        Err(FetchError::DiskFull) => reply(StatusCode::INSUFFICIENT_STORAGE, None),
         Err(error) => {
             tracing::warn!(%error, path = request.uri().path(), "cannot answer another node");
             reply(StatusCode::INTERNAL_SERVER_ERROR, None)

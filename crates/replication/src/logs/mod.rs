@@ -15,7 +15,7 @@ use crate::ClusterStorage;
 
 impl ClusterStorage {
     /// Does the background work for logs until the future is dropped.
-    pub async fn keep_logs(&self) -> Infallible {
+    pub async fn maintain_logs(&self) -> Infallible {
         let pulling = pull::ActivePulls::default();
         tokio::select! {
             never = self.pull_logs(&pulling) => never,

@@ -92,7 +92,7 @@ impl Pull {
     async fn copy(&self) -> io::Result<()> {
         let (parts, attempt) = (self.storage.parts.clone(), self.attempt);
         let (mut writer, mut cursor) = blocking(move || {
-            parts.blobs.check_room(MIN_FREE_BYTES)?;
+            parts.blobs.check_free_space(MIN_FREE_BYTES)?;
             parts.log_copies.copy_writer(attempt)
         })
         .await?;
@@ -104,7 +104,7 @@ impl Pull {
                 {
                     let parts = self.storage.parts.clone();
                     writer = blocking(move || {
-                        parts.blobs.check_room(frames.len() as u64)?;
+                        parts.blobs.check_free_space(frames.len() as u64)?;
                         writer.append(&frames)
                     })
                     .await?;

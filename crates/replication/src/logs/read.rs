@@ -11,7 +11,7 @@ use bytes::Bytes;
 use domain::{AttemptId, CopyLocation};
 use futures::{StreamExt, TryStreamExt, stream};
 use storage::blobs::ByteStream;
-use storage::logs::{Cursor, FrameRef, Outline, Outliner, SealedReader, Selection};
+use storage::logs::{Cursor, FrameRef, Outline, OutlineBuilder, SealedReader, Selection};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::holders::{Holder, Holders};
@@ -64,12 +64,12 @@ impl ClusterStorage {
 
     /// The outline of a log so far. The error has the kind `NotFound` if no node has the log.
     pub async fn log_outline(&self, attempt: AttemptId) -> io::Result<Outline> {
-        if self.parts.replica.state().keeps_copies() {
+        if self.parts.replica.state().replicates_blobs() {
             let request = LogRequest { attempt, selection: Selection::default(), mode: Mode::Outline };
             return self.first_answer(request, Outline::decode).await;
         }
         // Nodes of the first release serve only frames.
-        let (mut pieces, mut outliner) = (self.log(attempt, 0, false).await?, Outliner::default());
+        let (mut pieces, mut outliner) = (self.log(attempt, 0, false).await?, OutlineBuilder::default());
         while let Some(piece) = pieces.try_next().await? {
             FrameRef::all(&piece).for_each(|frame| outliner.push(&frame));
         }

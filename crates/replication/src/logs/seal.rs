@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use domain::{AddCopies, AttemptId, ClusterState, CopyLocation, Replicas, SealLogs, SealedLog};
+use domain::{AddCopies, AttemptId, ClusterState, CopyLocation, ReplicaPolicy, SealLogs, SealedLog};
 use storage::blobs::blocking;
 use storage::logs::{LogFile, LogStore};
 use tokio::time::{Instant, sleep};
@@ -57,8 +57,8 @@ impl ClusterStorage {
     }
 
     pub(super) fn is_safely_sealed(&self, state: &ClusterState, attempt: AttemptId) -> bool {
-        let places = state.logs.get(&attempt).map(|log| state.places(&log.blob.digest));
-        places.is_some_and(|places| Replicas::new(state, self.replicas(state)).are_enough(places))
+        let places = state.logs.get(&attempt).map(|log| state.copy_locations(&log.blob.digest));
+        places.is_some_and(|places| ReplicaPolicy::new(state, self.replicas(state)).are_enough(places))
     }
 
     pub(super) async fn seal_logs(&self, pulling: &ActivePulls) -> Infallible {
@@ -74,7 +74,7 @@ impl ClusterStorage {
 
     /// Returns the number of logs that it looked at.
     async fn sweep(&self, pulling: &ActivePulls, history: &mut SweepHistory) -> io::Result<usize> {
-        if !self.parts.replica.state().keeps_copies() {
+        if !self.parts.replica.state().replicates_blobs() {
             return Ok(0);
         }
         history.failed_at.retain(|_, at| at.elapsed() < RETRY_AFTER);
@@ -196,10 +196,10 @@ impl ClusterStorage {
             return Some(LogTask::Seal);
         };
         if self.is_safely_sealed(state, id) {
-            return (!file.has_journal).then_some(LogTask::Remove);
+            return (!file.has_replay_log).then_some(LogTask::Remove);
         }
         // Equal frames give the same blob again.
-        let is_gone = !state.places(&sealed.blob.digest).iter().any(|place| state.is_live(*place));
+        let is_gone = !state.copy_locations(&sealed.blob.digest).iter().any(|place| state.is_live(*place));
         (is_gone && sealed_as.is_none() && sealed.frame_bytes == frame_bytes).then_some(LogTask::Seal)
     }
 

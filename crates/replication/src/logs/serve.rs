@@ -11,7 +11,7 @@ use storage::blobs::ByteStream;
 use storage::logs::{LogStore, Selection};
 
 use crate::ClusterStorage;
-use crate::bulk::Wanted;
+use crate::bulk::BulkRequest;
 
 /// A follower of a log that has not begun checks this often for it.
 const BEGIN_POLL: Duration = Duration::from_millis(20);
@@ -80,7 +80,7 @@ impl ClusterStorage {
         if node == self.parts.node {
             return self.serve_log(request).await;
         }
-        if !self.parts.replica.state().keeps_copies() {
+        if !self.parts.replica.state().replicates_blobs() {
             if matches!(request.mode, Mode::Tail(_)) {
                 return Err(io::Error::other(
                     "until all nodes are upgraded, --tail works only on the node that ran the job",
@@ -88,7 +88,7 @@ impl ClusterStorage {
             }
             request.selection = Selection::from_offset(request.selection.from);
         }
-        Ok(self.ask(node, Wanted::Log(request)).await?)
+        Ok(self.ask(node, BulkRequest::Log(request)).await?)
     }
 
     pub(crate) async fn serve_log(&self, request: LogRequest) -> io::Result<ByteStream> {

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use domain::{
     AttemptId, AttemptReport, BootId, Capacity, ClusterId, ClusterState, Command, Effect, Entry, Fence,
-    JobId, Labels, LogIndex, NewJob, NewRun, NodeFacts, NodeId, Outcome, Placement, Progress, RaiseRelease,
-    Release, Reply, Resources, RunId, SpecBytes, Timestamp, TokenId, invariants,
+    JobId, Labels, LogIndex, NewJob, NewRun, NodeId, NodeRegistration, Outcome, Placement, Progress,
+    RaiseRelease, Release, Reply, Resources, RunId, SpecBytes, Timestamp, TokenId, invariants,
 };
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use raft_store::replica::{Leadership, ProposeError, Replica};
-use replication::bulk::{FetchError, Peers, Shelf, Wanted};
-use replication::{ClusterStorage, Parts};
+use replication::bulk::{BulkRequest, BulkService, FetchError, Peers};
+use replication::{ClusterStorage, StorageParts};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -41,13 +41,13 @@ impl Cluster {
     }
 
     /// Lets a test change the parts of each node.
-    pub fn with(nodes: u64, change: impl Fn(&mut Parts)) -> Self {
+    pub fn with(nodes: u64, change: impl Fn(&mut StorageParts)) -> Self {
         let cluster = Self::of_first_release(nodes, change);
         cluster.upgrade();
         cluster
     }
 
-    pub fn of_first_release(nodes: u64, change: impl Fn(&mut Parts)) -> Self {
+    pub fn of_first_release(nodes: u64, change: impl Fn(&mut StorageParts)) -> Self {
         let cluster = Self { dir: tempfile::tempdir().unwrap(), shared: Arc::default() };
         cluster.apply(Command::from(domain::InitCluster {
             cluster: ClusterId(1),
@@ -72,9 +72,9 @@ impl Cluster {
     }
 
     /// Starts a node, or starts it again with the files that it had.
-    pub fn start(&self, n: u64, change: impl Fn(&mut Parts)) {
+    pub fn start(&self, n: u64, change: impl Fn(&mut StorageParts)) {
         let dir = self.dir.path().join(format!("n{n}"));
-        let mut parts = Parts {
+        let mut parts = StorageParts {
             node: NodeId(n),
             replica: Arc::clone(&self.shared) as _,
             blobs: Blobs::new(dir.join("blobs")),
@@ -88,7 +88,7 @@ impl Cluster {
         change(&mut parts);
         self.shared.nodes.lock().unwrap().insert(NodeId(n), ClusterStorage::new(parts));
         self.shared.away.send_if_modified(|away| away.remove(&NodeId(n)));
-        self.apply(Command::RegisterNode(NodeFacts {
+        self.apply(Command::RegisterNode(NodeRegistration {
             node: NodeId(n),
             name: format!("n{n}").parse().unwrap(),
             boot: BootId(n),
@@ -131,7 +131,7 @@ impl Cluster {
     /// Places a new job on a node.
     pub fn place(&self, n: u64) -> (AttemptId, Fence) {
         let job = JobId { run: RunId(u128::from(*self.shared.applied.borrow())), index: 0 };
-        let run = NewRun::of(job.run, "ci", vec![NewJob::named("build")], vec![SpecBytes(Arc::from([1]))]);
+        let run = NewRun::new(job.run, "ci", vec![NewJob::named("build")], vec![SpecBytes(Arc::from([1]))]);
         self.apply(Command::from(domain::SubmitRun {
             key: String::new(),
             digest: [0; 32],
@@ -191,7 +191,7 @@ impl Shared {
     fn apply(&self, command: Command) -> Reply {
         let mut state = self.state.lock().unwrap();
         let (index, mut next) = (*self.applied.borrow() + 1, (**state).clone());
-        next.knows(&command).unwrap();
+        next.check_release(&command).unwrap();
         let (reply, _) = next.apply(index, &Entry::new(Timestamp(index), command));
         invariants::check_state(&next).unwrap();
         invariants::check_step(&state, &next).unwrap();
@@ -232,7 +232,7 @@ impl Replica for Shared {
 }
 
 impl Peers for Shared {
-    fn fetch(&self, node: NodeId, wanted: Wanted) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
+    fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         Box::pin(async move {
             if !self.state().nodes.contains(&node) {
                 return Err(FetchError::UnknownNode);

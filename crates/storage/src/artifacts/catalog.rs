@@ -8,7 +8,7 @@ use super::Contents;
 use super::named::SUMMARY;
 
 #[derive(Debug, Clone)]
-pub struct Listed {
+pub struct ListedArtifact {
     pub attempt: AttemptId,
     pub name: String,
     pub contents: Contents,
@@ -16,7 +16,7 @@ pub struct Listed {
     pub entry: Option<ArtifactEntry>,
 }
 
-impl Listed {
+impl ListedArtifact {
     #[must_use]
     pub fn packed(attempt: AttemptId, name: &str, entry: &ArtifactEntry) -> Self {
         Self { attempt, name: name.to_owned(), contents: Contents::Packed(entry.pack), entry: Some(*entry) }
@@ -41,10 +41,11 @@ impl Listed {
 
 /// The files of `x-troupe.artifacts`, then the uploads in their order, then the summaries.
 #[must_use]
-pub fn of_attempt(state: &ClusterState, id: AttemptId) -> Vec<Listed> {
-    let loose = state.attempts.get(&id).into_iter().flat_map(|attempt| Listed::loose(id, &attempt.artifacts));
+pub fn attempt_artifacts(state: &ClusterState, id: AttemptId) -> Vec<ListedArtifact> {
+    let loose =
+        state.attempts.get(&id).into_iter().flat_map(|attempt| ListedArtifact::loose(id, &attempt.artifacts));
     let loose = loose.filter(|one| !state.artifacts.contains(&(id, one.name.as_str().into())));
-    let packed = state.artifacts_of(id).map(|(name, entry)| Listed::packed(id, name, entry));
+    let packed = state.artifacts_of(id).map(|(name, entry)| ListedArtifact::packed(id, name, entry));
     let mut all: Vec<_> = loose.chain(packed).collect();
     all.sort_by_key(|one| (!one.name.is_empty(), one.name == SUMMARY, one.entry.map(|entry| entry.id)));
     all
@@ -58,17 +59,19 @@ pub fn last_attempts(state: &ClusterState, run: RunId) -> impl Iterator<Item = A
 
 /// The artifacts that the jobs of a run can download, by name. `unreported` are the loose uploads of the attempt
 /// that asks. Of loose uploads with one name, the one from the last job to finish wins.
-pub fn of_run(
+pub fn run_artifacts(
     state: &ClusterState,
     run: RunId,
-    unreported: impl IntoIterator<Item = Listed>,
-) -> BTreeMap<String, Listed> {
+    unreported: impl IntoIterator<Item = ListedArtifact>,
+) -> BTreeMap<String, ListedArtifact> {
     let mut last: Vec<_> =
         last_attempts(state, run).filter_map(|id| Some((id, state.attempts.get(&id)?))).collect();
     last.sort_by_key(|(_, attempt)| attempt.finished_at);
-    let loose = last.into_iter().flat_map(|(id, attempt)| Listed::loose(id, &attempt.artifacts));
-    let packed =
-        state.artifacts_of_run(run).into_iter().map(|(name, (id, entry))| Listed::packed(id, name, entry));
+    let loose = last.into_iter().flat_map(|(id, attempt)| ListedArtifact::loose(id, &attempt.artifacts));
+    let packed = state
+        .artifacts_of_run(run)
+        .into_iter()
+        .map(|(name, (id, entry))| ListedArtifact::packed(id, name, entry));
     let named =
         loose.chain(unreported).chain(packed).filter(|one| !matches!(one.name.as_str(), "" | SUMMARY));
     named.map(|one| (one.name.clone(), one)).collect()

@@ -9,7 +9,7 @@ use domain::Pack;
 use zip::read::{Config, ZipFileEntry, ZipReadOptions};
 use zip::unstable::read::ZipIterable;
 
-use super::pack::{Packer, Watcher};
+use super::pack::{Packer, ProgressCallback};
 use super::{Error, Limits, bad_name, named};
 use crate::blobs::Blobs;
 
@@ -23,7 +23,7 @@ const BUFFER_BYTES: usize = 512;
 ///
 /// # Errors
 /// [`Error::Io`] if this node cannot store the files. All others are faults of the zip.
-pub fn pack_zip(zip: File, limits: Limits, blobs: &Blobs, watcher: Watcher) -> Result<Pack, Error> {
+pub fn pack_zip(zip: File, limits: Limits, blobs: &Blobs, watcher: ProgressCallback) -> Result<Pack, Error> {
     let mut zip = BufReader::with_capacity(BUFFER_BYTES, zip);
     let files = list(&mut zip, limits)?;
     let mut packer = Packer::new(blobs, limits, watcher)?;
@@ -44,7 +44,7 @@ fn list(zip: &mut BufReader<File>, limits: Limits) -> Result<BTreeMap<String, Zi
     for entry in zip.files().map_err(bad_zip)? {
         let entry = entry.map_err(bad_zip)?;
         if size.saturating_sub(entry.central_header_start()) > limit {
-            return Err(Error::TooMuch { what: "the size of the zip's list of files in bytes", limit });
+            return Err(Error::LimitExceeded { what: "the size of the zip's list of files in bytes", limit });
         }
         if entry.is_dir() {
             continue;

@@ -12,14 +12,14 @@ use std::path::{Component, Path, PathBuf};
 use rustix::fs::{AtFlags, FileType, OFlags, Stat, readlinkat, statat};
 use rustix::io::Errno;
 
-use super::{Error, Layout, Stage, io_error};
+use super::{Error, Layout, StagingDirectory, io_error};
 
 /// The most links to follow for one path, as in Linux.
 pub(super) const MAX_LINKS: usize = 40;
 
-pub struct View {
+pub struct JobFileSystem {
     pub(super) layout: Layout,
-    pub(super) stage: Option<Stage>,
+    pub(super) stage: Option<StagingDirectory>,
     /// The shared directories by their paths in the job.
     shared: Vec<(PathBuf, OwnedFd)>,
 }
@@ -34,8 +34,8 @@ pub(super) enum Target {
     Loop,
 }
 
-impl View {
-    pub fn open(layout: Layout, stage: Option<Stage>) -> Result<Self, Error> {
+impl JobFileSystem {
+    pub fn open(layout: Layout, stage: Option<StagingDirectory>) -> Result<Self, Error> {
         let shared = [&layout.workspace, &layout.temp].into_iter().map(|one| {
             let root = safe_fs::open_root(&one.on_node).map_err(|e| io_error(&one.in_job, "open", e))?;
             Ok((one.in_job.clone(), root))

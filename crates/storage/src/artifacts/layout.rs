@@ -9,7 +9,7 @@ const SYSTEM_DIRECTORIES: [&str; 6] = ["/proc", "/sys", "/dev", "/troupe", "/tro
 
 /// A directory of this machine that the job sees.
 #[derive(Debug, Clone)]
-pub struct Shared {
+pub struct SharedDirectory {
     pub on_node: PathBuf,
     pub in_job: PathBuf,
 }
@@ -17,9 +17,9 @@ pub struct Shared {
 /// Where the files of a job are. All paths are absolute.
 #[derive(Debug, Clone)]
 pub struct Layout {
-    pub workspace: Shared,
+    pub workspace: SharedDirectory,
     /// `runner.temp`.
-    pub temp: Shared,
+    pub temp: SharedDirectory,
     /// The event's payload as the job sees it. Workflows upload it for those that follow them.
     pub event: PathBuf,
     /// The home directory in the job's container. None if the job has no container.
@@ -41,7 +41,7 @@ impl Layout {
 
     /// The shared directory that has this absolute path, and the path within it.
     #[must_use]
-    pub fn shared<'a>(&self, path: &'a Path) -> Option<(&Shared, &'a Path)> {
+    pub fn shared<'a>(&self, path: &'a Path) -> Option<(&SharedDirectory, &'a Path)> {
         [&self.workspace, &self.temp]
             .into_iter()
             .find_map(|one| Some((one, path.strip_prefix(&one.in_job).ok()?)))

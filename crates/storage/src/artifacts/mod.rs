@@ -13,12 +13,12 @@ pub mod named;
 mod pack;
 mod pattern;
 mod read;
-pub mod remembered;
 mod search;
 mod selection;
 mod staging;
 pub(crate) mod threads;
 mod to_zip;
+pub mod upload_record;
 
 use std::io;
 use std::path::Path;
@@ -26,16 +26,16 @@ use std::path::Path;
 pub use extract::write_file;
 pub use from_zip::pack_zip;
 pub use globs::PatternBudget;
-pub use job_files::View;
-pub use layout::{Layout, Shared};
+pub use job_files::JobFileSystem;
+pub use layout::{Layout, SharedDirectory};
 pub use manifest::Entry;
-pub use pack::Watcher;
+pub use pack::ProgressCallback;
 pub use pattern::NamePattern;
-pub use read::{Contents, Cutter, Reader};
-pub use remembered::{FILE as REMEMBERED, remember, remembered};
+pub use read::{Contents, Reader, StreamSplitter};
 pub use selection::Selection;
-pub use staging::{Stage, Take};
-pub use to_zip::{next_in_zip, zip_of};
+pub use staging::{FetchArchive, StagingDirectory};
+pub use to_zip::{read_zip_entry_header, stream_zip};
+pub use upload_record::{FILE as REMEMBERED, record_uploads, recorded_uploads};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -51,7 +51,7 @@ pub enum Error {
         why: &'static str,
     },
     #[error("artifacts: {what} is over the limit of {limit}")]
-    TooMuch { what: &'static str, limit: u64 },
+    LimitExceeded { what: &'static str, limit: u64 },
     #[error("cannot keep more than 1000 files or 256 KiB of paths for a job until all nodes are upgraded")]
     TooManyLoose,
     #[error("cannot read the zip: {why}")]
@@ -74,10 +74,13 @@ pub struct Limits {
 impl Limits {
     fn check(self, files: usize, bytes: u64) -> Result<(), Error> {
         if files as u64 > self.files {
-            return Err(Error::TooMuch { what: "the number of files (artifacts.files)", limit: self.files });
+            return Err(Error::LimitExceeded {
+                what: "the number of files (artifacts.files)",
+                limit: self.files,
+            });
         }
         if bytes > self.bytes {
-            return Err(Error::TooMuch {
+            return Err(Error::LimitExceeded {
                 what: "the size in bytes (artifacts.artifact_mib)",
                 limit: self.bytes,
             });
@@ -90,7 +93,9 @@ impl From<safe_fs::Error> for Error {
     fn from(error: safe_fs::Error) -> Self {
         match error {
             safe_fs::Error::Io { path, source } => io_error(path, "list", source),
-            safe_fs::Error::TooMuch { what, limit } => Self::TooMuch { what, limit: limit as u64 },
+            safe_fs::Error::LimitExceeded { what, limit } => {
+                Self::LimitExceeded { what, limit: limit as u64 }
+            }
         }
     }
 }
@@ -149,15 +154,15 @@ mod tests {
     }
 
     /// The workspace is `w`, and runner.temp is `t`.
-    pub(super) fn view(dir: &Path) -> Result<View, Error> {
+    pub(super) fn view(dir: &Path) -> Result<JobFileSystem, Error> {
         fs::create_dir_all(dir.join("t")).unwrap();
-        let shared = |name, in_job: &str| Shared { on_node: dir.join(name), in_job: in_job.into() };
+        let shared = |name, in_job: &str| SharedDirectory { on_node: dir.join(name), in_job: in_job.into() };
         let (workspace, temp) = (shared("w", "/workspace"), shared("t", "/troupe/temp"));
-        View::open(Layout { workspace, temp, event: "/troupe/event.json".into(), home: None }, None)
+        JobFileSystem::open(Layout { workspace, temp, event: "/troupe/event.json".into(), home: None }, None)
     }
 
     fn select(dir: &Path, pattern: &str, limits: Limits) -> Result<Selection, Error> {
-        Selection::of_patterns(view(dir)?, &[pattern.to_owned()], limits)
+        Selection::from_patterns(view(dir)?, &[pattern.to_owned()], limits)
     }
 
     fn paths(dir: &Path, pattern: &str) -> Result<Vec<String>, Error> {
@@ -357,11 +362,11 @@ mod tests {
     fn errors_name_the_limit_that_was_exceeded() -> Result<(), Box<dyn std::error::Error>> {
         let dir = workspace()?;
         fs::write(dir.path().join("w/big"), vec![0; 101])?;
-        assert!(matches!(paths(dir.path(), "big"), Err(Error::TooMuch { limit: 100, .. })));
+        assert!(matches!(paths(dir.path(), "big"), Err(Error::LimitExceeded { limit: 100, .. })));
         for n in 0..11 {
             fs::write(dir.path().join(format!("w/many{n}")), "")?;
         }
-        assert!(matches!(paths(dir.path(), "many*"), Err(Error::TooMuch { limit: 10, .. })));
+        assert!(matches!(paths(dir.path(), "many*"), Err(Error::LimitExceeded { limit: 10, .. })));
         assert!(matches!(paths(dir.path(), "a["), Err(Error::BadPattern { .. })));
         // Each name is short enough, but there are too many.
         let limits = Limits { files: 1000, bytes: 100 };

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::globs::{Globs, pattern_lines};
 use super::search::{MatchedFile, Skip, search};
-use super::{Error, Limits, Selection, View, bad_name, path_problem};
+use super::{Error, JobFileSystem, Limits, Selection, bad_name, path_problem};
 
 const MAX_NAME_BYTES: usize = 255;
 /// Characters that some file systems do not allow in a name.
@@ -51,7 +51,12 @@ pub(super) fn check_path(path: &str) -> Result<(), Error> {
 
 /// Selects files by globs, one per line; `!` excludes. Their paths in the artifact are relative to the common
 /// parent directory of all search paths, as on GitHub. `hidden` includes names with a leading dot.
-pub fn select(mut view: View, paths: &str, hidden: bool, limits: Limits) -> Result<Selection, Error> {
+pub fn select(
+    mut view: JobFileSystem,
+    paths: &str,
+    hidden: bool,
+    limits: Limits,
+) -> Result<Selection, Error> {
     let split = |(includes, line)| view.layout.split(line).map(|(base, rest)| (includes, base, rest));
     let globs =
         Globs::with_base_directories(pattern_lines(paths).map(split).collect::<Result<Vec<_>, _>>()?)?;
@@ -157,12 +162,12 @@ mod tests {
         let error = kept(dir.path(), "dist", false).err().map(|e| e.to_string()).unwrap_or_default();
         assert!(error.contains("a:b") && error.contains("must not contain"), "{error}");
         fs::write(dir.path().join("w/docs/big"), [0; 101])?;
-        assert!(matches!(kept(dir.path(), "docs", false), Err(Error::TooMuch { limit: 100, .. })));
+        assert!(matches!(kept(dir.path(), "docs", false), Err(Error::LimitExceeded { limit: 100, .. })));
         fs::remove_file(dir.path().join("w/docs/big"))?;
         for n in 0..21 {
             fs::write(dir.path().join(format!("w/docs/{n}")), "")?;
         }
-        assert!(matches!(kept(dir.path(), "docs", false), Err(Error::TooMuch { limit: 20, .. })));
+        assert!(matches!(kept(dir.path(), "docs", false), Err(Error::LimitExceeded { limit: 20, .. })));
         Ok(())
     }
 

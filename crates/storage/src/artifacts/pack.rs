@@ -9,7 +9,7 @@ use zstd::bulk::Compressor;
 use super::manifest::{BLOCK_BYTES, Encoder, Entry};
 use super::threads::WriteBehind;
 use super::{Error, Limits, io_error};
-use crate::blobs::{Blobs, Put};
+use crate::blobs::{BlobWriter, Blobs};
 
 /// zstd's default.
 const ZSTD_LEVEL: i32 = 3;
@@ -18,7 +18,7 @@ const READ_BYTES: usize = 256 * 1024;
 const SAMPLE_BYTES: usize = 16 * 1024;
 
 /// Gets the size of the data blob as it grows. An error ends the upload.
-pub type Watcher = Box<dyn Fn(u64) -> io::Result<()> + Send>;
+pub type ProgressCallback = Box<dyn Fn(u64) -> io::Result<()> + Send>;
 
 /// Dropping it leaves nothing behind.
 pub(super) struct Packer<'a> {
@@ -31,7 +31,7 @@ pub(super) struct Packer<'a> {
 }
 
 impl<'a> Packer<'a> {
-    pub(super) fn new(blobs: &'a Blobs, limits: Limits, watcher: Watcher) -> Result<Self, Error> {
+    pub(super) fn new(blobs: &'a Blobs, limits: Limits, watcher: ProgressCallback) -> Result<Self, Error> {
         let data = BlockWriter::new(blobs, watcher).and_then(|to| WriteBehind::new(to, BLOCK_BYTES as usize));
         let data = data.map_err(store_error)?;
         Ok(Self { blobs, limits, data, manifest: Encoder::default(), bytes: 0, buffer: vec![0; READ_BYTES] })
@@ -80,8 +80,8 @@ fn store_error(source: io::Error) -> Error {
 
 /// Stores each write as one block.
 struct BlockWriter {
-    put: Put,
-    watcher: Watcher,
+    put: BlobWriter,
+    watcher: ProgressCallback,
     compressor: Compressor<'static>,
     compressed: Vec<u8>,
     lengths: Vec<u32>,
@@ -89,7 +89,7 @@ struct BlockWriter {
 }
 
 impl BlockWriter {
-    fn new(blobs: &Blobs, watcher: Watcher) -> io::Result<Self> {
+    fn new(blobs: &Blobs, watcher: ProgressCallback) -> io::Result<Self> {
         let compressed = Vec::with_capacity(zstd::zstd_safe::compress_bound(BLOCK_BYTES as usize));
         let (put, compressor) = (blobs.begin()?, Compressor::new(ZSTD_LEVEL)?);
         Ok(Self { put, watcher, compressor, compressed, lengths: Vec::new(), stored: 0 })

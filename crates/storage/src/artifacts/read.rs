@@ -161,7 +161,8 @@ impl Reader {
         }
         let (first, end) = (wanted.start / BLOCK_BYTES, wanted.end.div_ceil(BLOCK_BYTES));
         let bounds = index.blocks.get(first as usize..=end as usize).ok_or_else(malformed)?.to_vec();
-        let mut stored = Cutter::new(self.source.read(pack.data, bounds[0]..bounds[bounds.len() - 1]).await?);
+        let mut stored =
+            StreamSplitter::new(self.source.read(pack.data, bounds[0]..bounds[bounds.len() - 1]).await?);
         let pieces: BoxStream<'static, io::Result<Piece>> = Box::pin(async_stream::try_stream! {
             for (block, bounds) in (first..).zip(bounds.windows(2)) {
                 let (mut start, end) = (block * BLOCK_BYTES, pack.bytes.min((block + 1) * BLOCK_BYTES));
@@ -171,7 +172,7 @@ impl Reader {
                     continue;
                 }
                 while start < end {
-                    let piece = stored.at_most(end - start).await?;
+                    let piece = stored.read_up_to(end - start).await?;
                     let size = piece.len();
                     yield Piece { stored: piece, start, size };
                     start += size as u64;
@@ -203,24 +204,24 @@ impl Piece {
         if bytes.len() != size {
             return Err(malformed());
         }
-        Ok(crate::blobs::cut(&bytes, start, &wanted))
+        Ok(crate::blobs::slice_to_range(&bytes, start, &wanted))
     }
 }
 
 /// Cuts a stream into parts of known lengths. The end of the stream is an error.
-pub struct Cutter {
+pub struct StreamSplitter {
     pieces: ByteStream,
     rest: Bytes,
 }
 
-impl Cutter {
+impl StreamSplitter {
     #[must_use]
     pub fn new(pieces: ByteStream) -> Self {
         Self { pieces, rest: Bytes::new() }
     }
 
     /// The next 1 to `length` bytes, without copying them.
-    pub async fn at_most(&mut self, length: u64) -> io::Result<Bytes> {
+    pub async fn read_up_to(&mut self, length: u64) -> io::Result<Bytes> {
         while self.rest.is_empty() {
             self.rest = self.pieces.try_next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         }
@@ -230,7 +231,7 @@ impl Cutter {
     pub(super) async fn read_exact(&mut self, length: u64) -> io::Result<Bytes> {
         let mut all = Vec::with_capacity(length as usize);
         while (all.len() as u64) < length {
-            all.extend_from_slice(&self.at_most(length - all.len() as u64).await?);
+            all.extend_from_slice(&self.read_up_to(length - all.len() as u64).await?);
         }
         Ok(all.into())
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use rustix::fs::{AtFlags, FileType, OFlags, Stat, statat};
 
 use super::globs::Globs;
-use super::job_files::{MAX_LINKS, Target, View};
+use super::job_files::{JobFileSystem, MAX_LINKS, Target};
 use super::{Error, Limits, io_error};
 
 /// Maximum number of left-out paths to name.
@@ -49,7 +49,7 @@ pub(super) struct SkippedPaths {
 }
 
 impl SkippedPaths {
-    pub(super) fn add(&mut self, view: &View, path: &Path, why: &str) {
+    pub(super) fn add(&mut self, view: &JobFileSystem, path: &Path, why: &str) {
         self.count += 1;
         if self.named.len() < MAX_REPORTED_PATHS {
             let path = path.strip_prefix(&view.layout.workspace.in_job).unwrap_or(path);
@@ -106,7 +106,7 @@ impl Rules<'_> {
 }
 
 struct Search<'a> {
-    view: &'a mut View,
+    view: &'a mut JobFileSystem,
     rules: Rules<'a>,
     limits: Limits,
     pending_roots: VecDeque<SearchRoot>,
@@ -121,7 +121,7 @@ struct Search<'a> {
 
 /// The globs are absolute. Checks the limits before any file of a shared directory is read.
 pub(super) fn search(
-    view: &mut View,
+    view: &mut JobFileSystem,
     globs: &Globs,
     skip: Skip,
     limits: Limits,

@@ -6,9 +6,9 @@ use std::path::Path;
 use domain::{Artifact, Blob, Pack};
 
 use super::globs::Globs;
-use super::pack::{Packer, Watcher};
+use super::pack::{Packer, ProgressCallback};
 use super::search::{MatchedFile, Skip, SkippedPaths, search};
-use super::{Error, Limits, View, bad_name, io_error, path_problem};
+use super::{Error, JobFileSystem, Limits, bad_name, io_error, path_problem};
 use crate::blobs::Blobs;
 
 /// Limits for the loose files of an attempt, because its report is one command. The list counts names and
@@ -18,7 +18,7 @@ pub(super) const MAX_LIST_BYTES: usize = 256 * 1024;
 pub(super) const ENTRY_BYTES: usize = 56;
 
 pub struct Selection {
-    view: View,
+    view: JobFileSystem,
     limits: Limits,
     /// The files, sorted by their paths in the artifact.
     pub(super) files: Vec<(String, MatchedFile)>,
@@ -28,7 +28,7 @@ pub struct Selection {
 
 impl Selection {
     pub(super) fn new(
-        view: View,
+        view: JobFileSystem,
         limits: Limits,
         mut files: Vec<(String, MatchedFile)>,
         left_out: SkippedPaths,
@@ -38,7 +38,11 @@ impl Selection {
     }
 
     /// Selects the files of `x-troupe.artifacts`. They keep their paths in the workspace.
-    pub fn of_patterns(mut view: View, patterns: &[String], limits: Limits) -> Result<Self, Error> {
+    pub fn from_patterns(
+        mut view: JobFileSystem,
+        patterns: &[String],
+        limits: Limits,
+    ) -> Result<Self, Error> {
         let workspace = view.layout.workspace.in_job.clone();
         let globs = Globs::with_base_directories(
             patterns.iter().map(|pattern| (true, workspace.as_path(), pattern.as_str())),
@@ -74,7 +78,7 @@ impl Selection {
         self.files.is_empty()
     }
 
-    pub fn pack(&self, blobs: &Blobs, watcher: Watcher) -> Result<Pack, Error> {
+    pub fn pack(&self, blobs: &Blobs, watcher: ProgressCallback) -> Result<Pack, Error> {
         let mut packer = Packer::new(blobs, self.limits, watcher)?;
         for (path, file) in &self.files {
             packer.add(path, file.mode, self.open(file)?, |e| io_error(&file.path, "read", e))?;

@@ -14,13 +14,13 @@ use crate::caches::CHUNK_BYTES;
 use crate::caches::unpack::open_parent_directory;
 
 /// Returns a tar archive of an absolute path in the container. None if the path does not exist.
-pub type Take = Box<dyn Fn(&Path) -> io::Result<Option<Box<dyn Read>>>>;
+pub type FetchArchive = Box<dyn Fn(&Path) -> io::Result<Option<Box<dyn Read>>>>;
 
 /// A directory that stands for the container's root. Dropping it removes the directory.
-pub struct Stage {
+pub struct StagingDirectory {
     directory: PathBuf,
     root: OwnedFd,
-    fetch: Take,
+    fetch: FetchArchive,
     /// On the same disk.
     blobs: Blobs,
     limits: Limits,
@@ -28,8 +28,8 @@ pub struct Stage {
     bytes: u64,
 }
 
-impl Stage {
-    pub fn new(directory: PathBuf, take: Take, limits: Limits, blobs: Blobs) -> Result<Self, Error> {
+impl StagingDirectory {
+    pub fn new(directory: PathBuf, take: FetchArchive, limits: Limits, blobs: Blobs) -> Result<Self, Error> {
         let created = safe_fs::remove_tree(&directory).and_then(|()| fs::create_dir_all(&directory));
         let root = created.and_then(|()| safe_fs::open_root(&directory));
         let root = root.map_err(|e| io_error(&directory, "make", e))?;
@@ -73,7 +73,7 @@ impl Stage {
             self.files += usize::from(!kind.is_dir());
             self.bytes = self.bytes.saturating_add(entry.size());
             self.limits.check(self.files, self.bytes)?;
-            self.blobs.check_room(entry.size()).map_err(failed)?;
+            self.blobs.check_free_space(entry.size()).map_err(failed)?;
             let target = entry.link_name().map_err(failed)?.unwrap_or_default().into_owned();
             if !kind.is_hard_link() {
                 write(&parent, name, &mut entry, &target).map_err(failed)?;
@@ -120,7 +120,7 @@ fn write(
     }
 }
 
-impl Drop for Stage {
+impl Drop for StagingDirectory {
     fn drop(&mut self) {
         if let Err(error) = safe_fs::remove_tree(&self.directory) {
             tracing::warn!(%error, "cannot remove copies of a container's files before the attempt ends");

@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use domain::Pack;
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 
-use super::{Contents, Cutter, Entry, Reader};
+use super::{Contents, Entry, Reader, StreamSplitter};
 use crate::blobs::{ByteStream, Source};
 
 const FILE: &[u8; 4] = b"PK\x03\x04";
@@ -34,22 +34,22 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// The zip of an artifact. The same files always give the same bytes.
 #[must_use]
-pub fn zip_of(source: Arc<dyn Source>, pack: Pack) -> ByteStream {
+pub fn stream_zip(source: Arc<dyn Source>, pack: Pack) -> ByteStream {
     Reader::open(source, Contents::Packed(pack)).and_then(Reader::zip).try_flatten_stream().boxed()
 }
 
 impl Reader {
-    /// Like [`zip_of`], but fails before the stream starts if the data cannot be reached.
+    /// Like [`stream_zip`], but fails before the stream starts if the data cannot be reached.
     pub async fn zip(self) -> io::Result<ByteStream> {
         let reader = self.with_crcs().await?;
-        let mut data = Cutter::new(reader.read_all().await?);
+        let mut data = StreamSplitter::new(reader.read_all().await?);
         Ok(Box::pin(async_stream::try_stream! {
             let (mut out, mut files) = (BytesMut::new(), reader.files(""));
             while let Some(file) = files.try_next().await? {
                 out.put_slice(&file_header(&file));
                 let mut left = file.size;
                 while left > 0 {
-                    let piece = data.at_most(left).await?;
+                    let piece = data.read_up_to(left).await?;
                     left -= piece.len() as u64;
                     if out.len() + piece.len() < PIECE_BYTES {
                         out.put_slice(&piece);
@@ -77,9 +77,9 @@ impl Reader {
     }
 }
 
-/// Reads the path and size of the next file in a zip that [`zip_of`] made. Its bytes follow. None if no such
+/// Reads the path and size of the next file in a zip that [`stream_zip`] made. Its bytes follow. None if no such
 /// file comes next.
-pub async fn next_in_zip(zip: &mut Cutter) -> io::Result<Option<(String, u64)>> {
+pub async fn read_zip_entry_header(zip: &mut StreamSplitter) -> io::Result<Option<(String, u64)>> {
     let header = zip.read_exact(FILE_HEADER_BYTES).await?;
     if !header.starts_with(FILE) {
         return Ok(None);
@@ -192,8 +192,9 @@ mod tests {
             zip.write_all(&file_header(&file))?;
             zip.seek_relative(size as i64)?;
             directory.put_entry(&mut end, &file);
-            let mut header = Cutter::new(futures::stream::iter([Ok(file_header(&file).into())]).boxed());
-            assert_eq!(next_in_zip(&mut header).await?, Some((file.path, size)));
+            let mut header =
+                StreamSplitter::new(futures::stream::iter([Ok(file_header(&file).into())]).boxed());
+            assert_eq!(read_zip_entry_header(&mut header).await?, Some((file.path, size)));
         }
         directory.put_end(&mut end);
         zip.write_all(&end)?;

@@ -15,7 +15,7 @@ pub const BLOCK_BYTES: u64 = 256 * 1024;
 
 /// The error for bytes that are not those of the blob. Its kind is `InvalidData`.
 #[must_use]
-pub fn damaged(blob: Blob) -> io::Error {
+pub fn damaged_blob_error(blob: Blob) -> io::Error {
     let why = format!(
         "blob {} is damaged; a good copy replaces it by itself, and if there is none, run `troupe cluster forget-lost`",
         hex::encode(blob.digest)
@@ -24,15 +24,15 @@ pub fn damaged(blob: Blob) -> io::Error {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sums {
+pub struct Checksums {
     blob: Blob,
     blocks: Vec<u32>,
 }
 
-impl Sums {
+impl Checksums {
     /// A blob of one block needs no stored checksums, because its digest serves. None for a larger one.
     #[must_use]
-    pub fn of_small(blob: Blob) -> Option<Self> {
+    pub fn for_single_block(blob: Blob) -> Option<Self> {
         (blob.size <= BLOCK_BYTES).then_some(Self { blob, blocks: Vec::new() })
     }
 
@@ -57,7 +57,7 @@ impl Sums {
     }
 
     /// The whole blocks that contain a range.
-    pub fn blocks_of(&self, range: &Range<u64>) -> impl Iterator<Item = Range<u64>> + use<> {
+    pub fn blocks_covering(&self, range: &Range<u64>) -> impl Iterator<Item = Range<u64>> + use<> {
         let size = self.blob.size;
         let end = if range.is_empty() { 0 } else { range.end.min(size).div_ceil(BLOCK_BYTES) };
         (range.start / BLOCK_BYTES..end).map(move |n| n * BLOCK_BYTES..size.min((n + 1) * BLOCK_BYTES))
@@ -69,7 +69,11 @@ impl Sums {
             true => Sha256::digest(&block)[..] == self.blob.digest,
             false => self.blocks.get((start / BLOCK_BYTES) as usize) == Some(&crc32fast::hash(&block)),
         };
-        if is_right { Ok(super::cut(&block, start, wanted)) } else { Err(damaged(self.blob)) }
+        if is_right {
+            Ok(super::slice_to_range(&block, start, wanted))
+        } else {
+            Err(damaged_blob_error(self.blob))
+        }
     }
 }
 
@@ -83,11 +87,14 @@ pub(super) struct ChecksumWriter {
 }
 
 impl ChecksumWriter {
-    pub(super) fn finish(mut self) -> Sums {
+    pub(super) fn finish(mut self) -> Checksums {
         if !self.size.is_multiple_of(BLOCK_BYTES) {
             self.blocks.push(self.block.finalize());
         }
-        Sums { blob: Blob { digest: self.digest.finalize().into(), size: self.size }, blocks: self.blocks }
+        Checksums {
+            blob: Blob { digest: self.digest.finalize().into(), size: self.size },
+            blocks: self.blocks,
+        }
     }
 }
 

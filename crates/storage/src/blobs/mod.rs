@@ -13,9 +13,9 @@ use std::time::{Duration, SystemTime};
 
 use domain::{Blob, Digest};
 
-pub use checksums::{BLOCK_BYTES, Sums, damaged};
-pub use read::{ByteStream, Source, cut};
-pub use write::Put;
+pub use checksums::{BLOCK_BYTES, Checksums, damaged_blob_error};
+pub use read::{ByteStream, Source, slice_to_range};
+pub use write::BlobWriter;
 
 /// Clones share the directory. Nothing else may write there.
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ impl Blobs {
     }
 
     /// Checks that `size` more bytes fit. The error has the kind `StorageFull` if they do not. Blocking.
-    pub fn check_room(&self, size: u64) -> io::Result<()> {
+    pub fn check_free_space(&self, size: u64) -> io::Result<()> {
         fs::create_dir_all(&self.root)?;
         let disk = rustix::fs::statvfs(&self.root)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
@@ -105,7 +105,7 @@ impl Blobs {
     }
 
     /// Blobs that were last stored more than `age` ago. Blocking.
-    pub fn old(&self, age: Duration) -> io::Result<BTreeSet<[u8; 32]>> {
+    pub fn older_than(&self, age: Duration) -> io::Result<BTreeSet<[u8; 32]>> {
         let mut found = BTreeSet::new();
         for directory in read_dir_or_empty(&self.root)? {
             let directory = directory?;
@@ -178,7 +178,7 @@ mod tests {
     fn only_old_blobs_are_removed_and_storing_again_resets_the_age() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
         let blobs = Blobs::new(dir.path().join("b"));
-        assert!(blobs.old(Duration::ZERO)?.is_empty());
+        assert!(blobs.older_than(Duration::ZERO)?.is_empty());
         blobs.remove_temporaries()?;
         let hour = Duration::from_secs(3600);
         let digest = blobs.put(&b"one"[..])?.digest;
@@ -186,9 +186,9 @@ mod tests {
         for digest in [digest, other] {
             File::open(blobs.path(&digest))?.set_modified(SystemTime::now() - 2 * hour)?;
         }
-        assert_eq!(blobs.old(hour)?, BTreeSet::from([digest, other]));
+        assert_eq!(blobs.older_than(hour)?, BTreeSet::from([digest, other]));
         blobs.put(&b"one"[..])?;
-        assert_eq!(blobs.old(hour)?, BTreeSet::from([other]));
+        assert_eq!(blobs.older_than(hour)?, BTreeSet::from([other]));
         assert!(!blobs.remove_old(&digest, hour)?);
         assert!(blobs.remove_old(&other, hour)? && !blobs.path(&other).exists());
         assert!(!blobs.remove_old(&other, hour)?, "gone is gone");

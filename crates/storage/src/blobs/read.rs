@@ -13,7 +13,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 
 use super::checksums::ChecksumWriter;
-use super::{BLOCK_BYTES, Blobs, Sums, blocking, damaged};
+use super::{BLOCK_BYTES, Blobs, Checksums, blocking, damaged_blob_error};
 
 /// Blocks that are read at the same time, so that the disk works while the reader does.
 const READ_AHEAD_BLOCKS: usize = 3;
@@ -49,7 +49,7 @@ impl Source for Blobs {
             let bytes = async_stream::try_stream! {
                 // Part of the stream, because it takes long if the checksums must be computed first.
                 let open = Arc::new(blocking(move || OpenBlob::new(file, blobs.sums(blob)?)).await?);
-                let reads = open.sums.blocks_of(&range).map(move |block| {
+                let reads = open.sums.blocks_covering(&range).map(move |block| {
                     let (open, range) = (Arc::clone(&open), range.clone());
                     blocking(move || open.read(&block, &range))
                 });
@@ -65,23 +65,23 @@ impl Source for Blobs {
 
 /// The part of a piece that is within `wanted`. The piece begins at the offset `start`.
 #[must_use]
-pub fn cut(piece: &Bytes, start: u64, wanted: &Range<u64>) -> Bytes {
+pub fn slice_to_range(piece: &Bytes, start: u64, wanted: &Range<u64>) -> Bytes {
     let within = |offset: u64| offset.saturating_sub(start).min(piece.len() as u64) as usize;
     piece.slice(within(wanted.start)..within(wanted.end))
 }
 
 impl Blobs {
     /// The checksums of a blob. If none are stored, verifies the digest and computes them. Blocking.
-    pub fn sums(&self, blob: Blob) -> io::Result<Sums> {
-        let stored = || Sums::decode(blob, &fs::read(self.sums_path(&blob.digest)).ok()?);
-        if let Some(sums) = Sums::of_small(blob).or_else(stored) {
+    pub fn sums(&self, blob: Blob) -> io::Result<Checksums> {
+        let stored = || Checksums::decode(blob, &fs::read(self.sums_path(&blob.digest)).ok()?);
+        if let Some(sums) = Checksums::for_single_block(blob).or_else(stored) {
             return Ok(sums);
         }
         let (file, mut checksum_writer) = (File::open(self.path(&blob.digest))?, ChecksumWriter::default());
         io::copy(&mut BufReader::with_capacity(BLOCK_BYTES as usize, file), &mut checksum_writer)?;
         let sums = checksum_writer.finish();
         if sums.blob() != blob {
-            return Err(damaged(blob));
+            return Err(damaged_blob_error(blob));
         }
         self.store_checksums(&sums);
         Ok(sums)
@@ -91,20 +91,20 @@ impl Blobs {
     pub(super) fn check(&self, blob: Blob) -> io::Result<()> {
         let (open, all) =
             (OpenBlob::new(File::open(self.path(&blob.digest))?, self.sums(blob)?)?, 0..blob.size);
-        open.sums.blocks_of(&all).try_for_each(|block| open.read(&block, &all).map(drop))
+        open.sums.blocks_covering(&all).try_for_each(|block| open.read(&block, &all).map(drop))
     }
 }
 
 struct OpenBlob {
     file: File,
-    sums: Sums,
+    sums: Checksums,
 }
 
 impl OpenBlob {
-    fn new(file: File, sums: Sums) -> io::Result<Self> {
+    fn new(file: File, sums: Checksums) -> io::Result<Self> {
         let blob = sums.blob();
         if file.metadata()?.len() != blob.size {
-            return Err(damaged(blob));
+            return Err(damaged_blob_error(blob));
         }
         // An empty blob has no block that would be verified later.
         if blob.size == 0 {

@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 use tokio::sync::mpsc;
 
 use super::checksums::ChecksumWriter;
-use super::{BLOCK_BYTES, Blobs, ByteStream, Sums, blocking, damaged};
+use super::{BLOCK_BYTES, Blobs, ByteStream, Checksums, blocking, damaged_blob_error};
 
 /// The free space is checked again after this many bytes.
 const SPACE_CHECK_INTERVAL_BYTES: u64 = 1 << 20;
@@ -19,18 +19,18 @@ const QUEUED_PIECES: usize = 8;
 
 /// A blob that is being written. Dropping it leaves nothing behind. Blocking, and not buffered.
 #[derive(Debug)]
-pub struct Put {
+pub struct BlobWriter {
     blobs: Blobs,
     temporary: NamedTempFile,
     checksum_writer: ChecksumWriter,
 }
 
-impl Write for Put {
+impl Write for BlobWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.checksum_writer.size % SPACE_CHECK_INTERVAL_BYTES + bytes.len() as u64
             >= SPACE_CHECK_INTERVAL_BYTES
         {
-            self.blobs.check_room(SPACE_CHECK_INTERVAL_BYTES.max(bytes.len() as u64))?;
+            self.blobs.check_free_space(SPACE_CHECK_INTERVAL_BYTES.max(bytes.len() as u64))?;
         }
         let written = self.temporary.as_file().write(bytes)?;
         self.checksum_writer.write_all(&bytes[..written])?;
@@ -42,7 +42,7 @@ impl Write for Put {
     }
 }
 
-impl Put {
+impl BlobWriter {
     /// Makes the blob durable. It replaces an existing copy, which may be damaged.
     pub fn finish(self) -> io::Result<Blob> {
         self.blobs.persist(self.temporary, &self.checksum_writer.finish())
@@ -51,9 +51,9 @@ impl Put {
 
 impl Blobs {
     /// Begins a blob. Blocking.
-    pub fn begin(&self) -> io::Result<Put> {
-        self.check_room(0)?;
-        Ok(Put {
+    pub fn begin(&self) -> io::Result<BlobWriter> {
+        self.check_free_space(0)?;
+        Ok(BlobWriter {
             blobs: self.clone(),
             temporary: NamedTempFile::new_in(&self.root)?,
             checksum_writer: ChecksumWriter::default(),
@@ -71,7 +71,7 @@ impl Blobs {
     pub async fn receive(&self, blob: Blob, mut bytes: ByteStream) -> io::Result<()> {
         let (blobs, (sender, mut pieces)) = (self.clone(), mpsc::channel::<io::Result<Bytes>>(QUEUED_PIECES));
         let write = blocking(move || {
-            blobs.check_room(blob.size)?;
+            blobs.check_free_space(blob.size)?;
             let mut put = blobs.begin()?;
             while put.checksum_writer.size <= blob.size
                 && let Some(piece) = pieces.blocking_recv()
@@ -82,7 +82,7 @@ impl Blobs {
             if sums.blob() == blob {
                 blobs.persist(put.temporary, &sums).map(drop)
             } else {
-                Err(damaged(blob))
+                Err(damaged_blob_error(blob))
             }
         });
         let read = async move {
@@ -94,7 +94,7 @@ impl Blobs {
         tokio::try_join!(write, read).map(drop)
     }
 
-    fn persist(&self, temporary: NamedTempFile, sums: &Sums) -> io::Result<Blob> {
+    fn persist(&self, temporary: NamedTempFile, sums: &Checksums) -> io::Result<Blob> {
         temporary.as_file().sync_all()?;
         let path = self.path(&sums.blob().digest);
         let parent = path.parent().unwrap_or(&self.root);
@@ -112,7 +112,7 @@ impl Blobs {
     }
 
     /// Needs no sync and may fail: checksums that are missing or damaged are computed again.
-    pub(super) fn store_checksums(&self, sums: &Sums) {
+    pub(super) fn store_checksums(&self, sums: &Checksums) {
         if sums.blob().size > BLOCK_BYTES
             && let Err(error) = fs::write(self.sums_path(&sums.blob().digest), sums.encode())
         {

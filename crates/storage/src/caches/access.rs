@@ -50,7 +50,7 @@ impl CacheAccess {
             _ => Ok(()),
         };
         let limit = if save.is_ok() { CacheMode::Write } else { CacheMode::Read };
-        let mode = stated.unwrap_or(limit).within(limit);
+        let mode = stated.unwrap_or(limit).intersect(limit);
         let default_ref = match &*event.verified {
             Some(verified) => &verified.default_ref,
             None => state.triggers.get(&repo).map_or("", |triggers| &triggers.git_ref),
@@ -91,7 +91,7 @@ impl CacheAccess {
         let distance = |entry: &CacheEntry| self.scopes.iter().position(|scope| *scope == entry.scope);
         let is_restorable = |entry: &&CacheEntry| {
             let is_trusted = entry.trust.is_none_or(|writer| self.level.restores_from(writer));
-            is_trusted && distance(entry).is_some() && state.can_be_had(entry)
+            is_trusted && distance(entry).is_some() && state.is_cache_available(entry)
         };
         let mut found: Vec<_> =
             state.caches_of(self.repo).map(|(_, entry)| entry).filter(is_restorable).collect();
@@ -163,7 +163,7 @@ impl CacheAccess {
 mod tests {
     use super::*;
     use domain::{
-        BootId, Capacity, Command, Entry, Labels, LogIndex, NodeFacts, NodeId, Resources, Timestamp,
+        BootId, Capacity, Command, Entry, Labels, LogIndex, NodeId, NodeRegistration, Resources, Timestamp,
     };
 
     const REPO: RepoId = RepoId(1);
@@ -185,7 +185,7 @@ mod tests {
     fn state(entries: &[CacheEntry]) -> ClusterState {
         let mut state = ClusterState::default();
         for node in [1, 2] {
-            let facts = NodeFacts {
+            let facts = NodeRegistration {
                 node: NodeId(node),
                 name: format!("n{node}").parse().expect("a good name"),
                 boot: BootId(1),
@@ -210,10 +210,10 @@ mod tests {
     const MAIN: &str = "refs/heads/main";
 
     fn event(kind: EventKind, git_ref: &str, base_ref: &str) -> Event {
-        let event = Event { git_ref: git_ref.to_owned(), base_ref: base_ref.to_owned(), ..Event::of(kind) };
+        let event = Event { git_ref: git_ref.to_owned(), base_ref: base_ref.to_owned(), ..Event::new(kind) };
         let is_protected = git_ref == MAIN;
         let level = TrustLevel::decide(&event, is_protected, Some(TrustLevel::ProtectedRef));
-        let verified = domain::Verified {
+        let verified = domain::VerifiedFacts {
             level,
             is_protected,
             default_ref: MAIN.to_owned(),
@@ -294,7 +294,7 @@ mod tests {
         let fork = Event {
             from_fork: true,
             git_ref: "refs/pull/1/head".to_owned(),
-            ..Event::of(EventKind::PullRequest)
+            ..Event::new(EventKind::PullRequest)
         };
         for (event, wanted) in [
             (event(EventKind::Push, MAIN, ""), "write none read write-only write"),
@@ -304,7 +304,7 @@ mod tests {
             (fork, "read none read none read"),
         ] {
             let modes = ["", "none", "read", "write-only", "write"].map(|stated| {
-                let access = CacheAccess::new(&state, REPO, &event, CacheMode::named(stated));
+                let access = CacheAccess::new(&state, REPO, &event, CacheMode::from_name(stated));
                 assert_eq!(access.check_save().is_ok(), access.mode().saves());
                 assert!(access.mode().restores() || access.restorable(&state).is_empty());
                 access.mode().as_str()

@@ -30,7 +30,7 @@ pub struct Limits {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Kept {
+pub struct ArchiveSummary {
     /// Number of files, directories and links.
     pub entries: u64,
     /// Total size of the files.
@@ -40,7 +40,7 @@ pub struct Kept {
     pub left_out_count: u64,
 }
 
-impl Kept {
+impl ArchiveSummary {
     fn leave_out(&mut self, path: &Path, why: &str) {
         self.left_out_count += 1;
         if self.left_out.len() < MAX_REPORTED_PATHS {
@@ -53,7 +53,7 @@ pub struct Archive<W: Write> {
     /// Reading, compressing and storing each have a thread.
     tar: Builder<WriteBehind<zstd::Encoder<'static, WriteBehind<W>>>>,
     limits: Limits,
-    summary: Kept,
+    summary: ArchiveSummary,
 }
 
 impl<W: Write + Send + 'static> Archive<W> {
@@ -66,10 +66,10 @@ impl<W: Write + Send + 'static> Archive<W> {
             WriteBehind::new(zstd::Encoder::new(WriteBehind::new(to, CHUNK_BYTES)?, ZSTD_LEVEL)?, CHUNK_BYTES)
         };
         let encoder = begin().map_err(io_error("begin to compress"))?;
-        Ok(Self { tar: Builder::new(encoder), limits, summary: Kept::default() })
+        Ok(Self { tar: Builder::new(encoder), limits, summary: ArchiveSummary::default() })
     }
 
-    pub fn finish(self) -> Result<(Kept, W), Error> {
+    pub fn finish(self) -> Result<(ArchiveSummary, W), Error> {
         let finish = || self.tar.into_inner()?.finish()?.finish()?.finish();
         Ok((self.summary, finish().map_err(io_error("write the archive"))?))
     }
@@ -205,10 +205,10 @@ impl<W: Write + Send + 'static> Archive<W> {
         self.summary.bytes = self.summary.bytes.saturating_add(bytes);
         let Limits { entries, bytes, .. } = self.limits;
         if self.summary.entries > entries {
-            return Err(Error::TooMuch { what: "the number of files", limit: entries });
+            return Err(Error::LimitExceeded { what: "the number of files", limit: entries });
         }
         match self.summary.bytes > bytes {
-            true => Err(Error::TooMuch { what: "the number of bytes", limit: bytes }),
+            true => Err(Error::LimitExceeded { what: "the number of bytes", limit: bytes }),
             false => Ok(()),
         }
     }

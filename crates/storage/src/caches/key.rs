@@ -27,7 +27,7 @@ pub fn check(key: &str) -> Result<(), Error> {
 ///
 /// # Errors
 /// [`Error::BadKey`].
-pub fn all(key: &str, restore_keys: &str) -> Result<Vec<String>, Error> {
+pub fn parse_keys(key: &str, restore_keys: &str) -> Result<Vec<String>, Error> {
     let lines = restore_keys.lines().map(str::trim).filter(|line| !line.is_empty());
     let keys: Vec<_> = std::iter::once(key).chain(lines).map(str::to_owned).collect();
     keys.iter().try_for_each(|key| check(key))?;
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn keys_have_limits() {
-        assert!(all("a", " b \n\nc\n").is_ok_and(|keys| keys == ["a", "b", "c"]));
+        assert!(parse_keys("a", " b \n\nc\n").is_ok_and(|keys| keys == ["a", "b", "c"]));
         for (key, words) in [
             ("", "empty"),
             ("a,b", "commas"),
@@ -54,6 +54,6 @@ mod tests {
             let error = check(key).err().map(|e| e.to_string()).unwrap_or_default();
             assert!(error.contains(words), "{key:.10}: {error}");
         }
-        assert!(all("a", &"b\n".repeat(MAX_KEYS)).is_err());
+        assert!(parse_keys("a", &"b\n".repeat(MAX_KEYS)).is_err());
     }
 }

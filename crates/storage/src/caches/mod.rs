@@ -14,9 +14,9 @@ pub use access::{CacheAccess, SaveDenied};
 
 use std::io;
 
-pub use archive::{Kept, Limits};
+pub use archive::{ArchiveSummary, Limits};
 pub use paths::{Paths, Root};
-pub use unpack::{Places, UnpackSummary, unpack};
+pub use unpack::{Destinations, UnpackSummary, unpack};
 
 #[cfg(test)]
 mod tests;
@@ -48,7 +48,7 @@ pub enum Error {
         why: &'static str,
     },
     #[error("cache: {what} is over the limit of {limit}")]
-    TooMuch { what: &'static str, limit: u64 },
+    LimitExceeded { what: &'static str, limit: u64 },
     #[error("cache: cannot {action}: {source}")]
     Io { action: String, source: io::Error },
 }
@@ -59,7 +59,9 @@ impl From<safe_fs::Error> for Error {
             safe_fs::Error::Io { path, source } => {
                 Self::Io { action: format!("list {}", path.display()), source }
             }
-            safe_fs::Error::TooMuch { what, limit } => Self::TooMuch { what, limit: limit as u64 },
+            safe_fs::Error::LimitExceeded { what, limit } => {
+                Self::LimitExceeded { what, limit: limit as u64 }
+            }
         }
     }
 }

@@ -88,13 +88,13 @@ impl Paths {
 
     /// The directories where a search has to start, relative to `root`. Empty means `root` itself.
     #[must_use]
-    pub fn heads(&self, root: Root) -> Vec<String> {
+    pub fn search_roots(&self, root: Root) -> Vec<String> {
         self.globs(root).search_roots().into_iter().map(|head| head.join("/")).collect()
     }
 
     /// Whether these paths could have put an entry into an archive.
     #[must_use]
-    pub fn holds(&self, root: Root, path: &Path) -> bool {
+    pub fn may_contain(&self, root: Root, path: &Path) -> bool {
         let globs = self.globs(root);
         // The parent directories of a selected file are stored with it.
         globs.matches(path) || globs.may_match_below(path)
@@ -144,9 +144,9 @@ mod tests {
             "node_modules\n~/.cargo/registry\n/opt/tool/*/x\n/workspace/target\n!~/.cargo/registry/src",
             "/workspace",
         )?;
-        assert_eq!(paths.heads(Root::Workspace), ["node_modules", "target"]);
-        assert_eq!(paths.heads(Root::Home), [".cargo/registry"]);
-        assert_eq!(paths.heads(Root::Container), ["opt/tool"]);
+        assert_eq!(paths.search_roots(Root::Workspace), ["node_modules", "target"]);
+        assert_eq!(paths.search_roots(Root::Home), [".cargo/registry"]);
+        assert_eq!(paths.search_roots(Root::Container), ["opt/tool"]);
         for (root, path, holds) in [
             (Root::Workspace, "node_modules/a/b", true),
             (Root::Workspace, "target", true),
@@ -158,7 +158,7 @@ mod tests {
             (Root::Container, "opt/tool/1/x", true),
             (Root::Container, "etc/passwd", false),
         ] {
-            assert_eq!(paths.holds(root, Path::new(path)), holds, "{root:?} {path}");
+            assert_eq!(paths.may_contain(root, Path::new(path)), holds, "{root:?} {path}");
         }
         assert!(!paths.globs(Root::Home).matches(Path::new(".cargo/registry/src/x")));
         Ok(())

@@ -25,7 +25,7 @@ fn restore(
     into: &Path,
 ) -> std::result::Result<(UnpackSummary, Vec<u8>), Error> {
     let mut container = Vec::new();
-    let places = Places { workspace: into, owner: None, home: "/home/me", container: &mut container };
+    let places = Destinations { workspace: into, owner: None, home: "/home/me", container: &mut container };
     let done = unpack(archive, archive.len() as u64, &Paths::parse(text, "/workspace")?, limits, places)?;
     Ok((done, container))
 }
@@ -221,16 +221,16 @@ fn oversized_caches_bombs_and_extended_headers_are_refused() -> Result {
     let few = Limits { entries: 4, ..LIMITS };
     let small = Limits { bytes: 499, ..LIMITS };
     for limits in [few, small] {
-        assert!(matches!(archive(limits), Err(Error::TooMuch { .. })));
+        assert!(matches!(archive(limits), Err(Error::LimitExceeded { .. })));
         let bytes = archive(LIMITS)?.1;
-        assert!(matches!(restore(&bytes, limits, ".", to.path()), Err(Error::TooMuch { .. })));
+        assert!(matches!(restore(&bytes, limits, ".", to.path()), Err(Error::LimitExceeded { .. })));
     }
     // A few kilobytes that expand to more than the first 256 MiB.
     fs::File::create(from.path().join("zeros"))?.set_len(300 << 20)?;
     let (kept, bytes) = archive(LIMITS)?;
     assert!(kept.bytes > 300 << 20 && bytes.len() < 1 << 20);
     let refused = restore(&bytes, Limits { ratio: 1, ..LIMITS }, "zeros\n[0-4]", to.path());
-    assert!(matches!(refused, Err(Error::TooMuch { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::LimitExceeded { .. })), "{refused:?}");
     // The entry has one name for readers of extended headers, and another for all others.
     let mut tar = Builder::new(zstd::Encoder::new(Vec::new(), 1)?);
     tar.append_pax_extensions([("path", &b"workspace/a"[..])])?;

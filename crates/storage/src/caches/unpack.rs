@@ -34,7 +34,7 @@ pub struct UnpackSummary {
 
 /// Where to restore files to.
 #[derive(Debug)]
-pub struct Places<'a, W: Write> {
+pub struct Destinations<'a, W: Write> {
     /// The workspace on this machine.
     pub workspace: &'a Path,
     /// User and group that own the restored files. None leaves them to this process's user.
@@ -54,7 +54,7 @@ pub fn unpack<W: Write>(
     size: u64,
     paths: &Paths,
     limits: Limits,
-    to: Places<'_, W>,
+    to: Destinations<'_, W>,
 ) -> Result<UnpackSummary, Error> {
     let limits = Limits {
         bytes: limits.bytes.min(RATIO_CHECK_THRESHOLD_BYTES.max(size.saturating_mul(limits.ratio))),
@@ -93,7 +93,7 @@ fn unpack_tar<W: Write>(
     tar: impl Read,
     paths: &Paths,
     limits: Limits,
-    to: Places<'_, W>,
+    to: Destinations<'_, W>,
 ) -> Result<UnpackSummary, Error> {
     let failed = || io_error("read the archive");
     let workspace = safe_fs::open_root(to.workspace).map_err(io_error("open the workspace"))?;
@@ -108,16 +108,16 @@ fn unpack_tar<W: Write>(
         let (root, path) = validate_entry(&mut entry)?;
         allowed.set(entry.size().saturating_add(MAX_HEADER_BYTES));
         let bad = |why| Error::BadEntry { entry: display_path(&path), why };
-        if !paths.holds(root, &path) {
+        if !paths.may_contain(root, &path) {
             return Err(bad("is not among its paths"));
         }
         done.entries += 1;
         done.bytes = done.bytes.saturating_add(entry.size());
         if done.entries > limits.entries {
-            return Err(Error::TooMuch { what: "the number of files", limit: limits.entries });
+            return Err(Error::LimitExceeded { what: "the number of files", limit: limits.entries });
         }
         if done.bytes > limits.bytes {
-            return Err(Error::TooMuch { what: "the number of bytes", limit: limits.bytes });
+            return Err(Error::LimitExceeded { what: "the number of bytes", limit: limits.bytes });
         }
         let io = |source| Error::Io { action: format!("restore {}", path.display()), source };
         match root {

@@ -125,7 +125,7 @@ impl SpoolCopier {
         }
         for event in events {
             match &event {
-                Event::Told(frame) => {
+                Event::InitFrame(frame) => {
                     copier.progress.events += usize::from(!is_file_chunk(&frame.kind));
                     copier
                         .filter
@@ -133,10 +133,10 @@ impl SpoolCopier {
                         .filter(|_| is_order_end(&frame.kind))
                         .for_each(Filter::end_order);
                 }
-                Event::Heard(command) => {
+                Event::Command(command) => {
                     copier.filter.iter_mut().for_each(|filter| filter.replay_command(command));
                 }
-                Event::Noted(_) => {}
+                Event::NodeData(_) => {}
             }
             seen(event);
         }
@@ -203,7 +203,7 @@ impl SpoolCopier {
                     progress.spool = progress.read;
                     progress.events += usize::from(!is_file_chunk(&frame.kind));
                     let begins = matches!(frame.kind, wire::FrameKind::OrderStarted { .. });
-                    self.record_events(vec![(progress.spool, Event::Told(frame))], &mut pumped.events)?;
+                    self.record_events(vec![(progress.spool, Event::InitFrame(frame))], &mut pumped.events)?;
                     (progress.recorded, self.progress) = (progress.spool, progress);
                     if begins {
                         // Report the start of a step before its output.
@@ -242,7 +242,7 @@ impl SpoolCopier {
     ) -> Result<(), Error> {
         let found_commands: Vec<_> = found_commands
             .drain(..)
-            .map(|(progress, command)| (progress, Event::Heard(self.mask_annotation(command))))
+            .map(|(progress, command)| (progress, Event::Command(self.mask_annotation(command))))
             .collect();
         if found_commands.is_empty() { Ok(()) } else { self.record_events(found_commands, events) }
     }
@@ -272,8 +272,8 @@ impl SpoolCopier {
     ///
     /// # Errors
     /// [`Error::Io`], or [`Error::BadSpool`] if the replay log is full.
-    pub fn keep(&mut self, bytes: Vec<u8>) -> Result<(), Error> {
-        self.record_events(vec![(self.progress.spool, Event::Noted(bytes))], &mut Vec::new())
+    pub fn record_node_data(&mut self, bytes: Vec<u8>) -> Result<(), Error> {
+        self.record_events(vec![(self.progress.spool, Event::NodeData(bytes))], &mut Vec::new())
     }
 
     /// Decodes the next complete frame. The error is a message for people.
@@ -304,7 +304,13 @@ impl SpoolCopier {
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub fn say(&mut self, at: Timestamp, step: u16, words: &str, note: Option<Content>) -> Result<(), Error> {
+    pub fn write_message(
+        &mut self,
+        at: Timestamp,
+        step: u16,
+        words: &str,
+        note: Option<Content>,
+    ) -> Result<(), Error> {
         let (mut out, mut progress) = (Vec::new(), self.progress);
         self.last = (at, step);
         self.encode_drop_marker(&mut progress, &mut out);
@@ -469,7 +475,7 @@ fn replay(
             }
         }
         if used == 0 {
-            if Frame::is_later(&bytes[..filled]) {
+            if Frame::is_from_newer_release(&bytes[..filled]) {
                 return Err(failed("read")(newer_release_error()));
             }
             break;

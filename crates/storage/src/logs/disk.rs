@@ -28,7 +28,11 @@ pub(super) fn read_frames(
         used += frame.encoded.len() as u64;
         each(&frame)?;
     }
-    if used == 0 && Frame::is_later(&bytes[..filled]) { Err(newer_release_error()) } else { Ok(used) }
+    if used == 0 && Frame::is_from_newer_release(&bytes[..filled]) {
+        Err(newer_release_error())
+    } else {
+        Ok(used)
+    }
 }
 
 /// Passes on all frames in a range of a log file, and returns the position after the last.

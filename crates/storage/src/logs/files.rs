@@ -14,7 +14,7 @@ pub struct LogFile {
     /// Whether a copier writes it now.
     pub is_growing: bool,
     /// Whether the attempt has not been cleaned up, so that a copier may open the log again.
-    pub has_journal: bool,
+    pub has_replay_log: bool,
 }
 
 impl LogStore {
@@ -30,10 +30,10 @@ impl LogStore {
                 continue;
             };
             // Read these before the size, which is final only if both are false.
-            let has_journal = self.attempt_dir(attempt).join(Self::JOURNAL).exists();
+            let has_journal = self.attempt_dir(attempt).join(Self::REPLAY_LOG_FILE).exists();
             let is_growing = self.is_growing(attempt);
             if let Ok(found) = fs::metadata(self.log_path(attempt)) {
-                files.push(LogFile { attempt, bytes: found.len(), is_growing, has_journal });
+                files.push(LogFile { attempt, bytes: found.len(), is_growing, has_replay_log: has_journal });
             }
         }
         Ok(files)

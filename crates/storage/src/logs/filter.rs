@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use domain::{Release, Timestamp};
 use workflow::steps::commands::{self, Command};
 
-use super::Listening;
+use super::FilterSettings;
 use super::frame::Stream;
 use super::mask::{self, Mask, State};
 use super::problem_matchers::ProblemScanner;
@@ -67,7 +67,7 @@ fn stream_index(stream: Stream) -> usize {
 }
 
 impl Filter {
-    pub(super) fn new(Listening { secrets, debug, directories, release }: &Listening) -> Self {
+    pub(super) fn new(FilterSettings { secrets, debug, directories, release }: &FilterSettings) -> Self {
         let (mask, left_out) = Mask::from_secrets(secrets);
         let unmasked = (!left_out.is_empty()).then(|| {
             let (names, limit) = (left_out.join(", "), mask::MAX_BYTES);
@@ -321,7 +321,7 @@ mod tests {
 
     fn secret(words: &[&str]) -> Filter {
         let secrets = words.iter().map(|word| ("S".to_owned(), (*word).to_owned())).collect();
-        Filter::new(&Listening { secrets, ..Listening::default() })
+        Filter::new(&FilterSettings { secrets, ..FilterSettings::default() })
     }
 
     fn text(filter: &mut Filter, whole: &str, cuts: usize) -> String {
@@ -407,7 +407,7 @@ mod tests {
         text(&mut filter, &format!("::add-mask::{}\n", "y".repeat(2 * MAX_COMMAND_BYTES)), 4096);
         assert!(filter.unmasked().is_some_and(|why| why.contains("of more than 65536 bytes")));
         let secrets = [("BIG".to_owned(), "x".repeat(mask::MAX_BYTES))];
-        let filter = Filter::new(&Listening { secrets: secrets.to_vec(), ..Listening::default() });
+        let filter = Filter::new(&FilterSettings { secrets: secrets.to_vec(), ..FilterSettings::default() });
         assert!(filter.unmasked().is_some_and(|why| why.contains("make BIG shorter") && !why.contains("xx")));
     }
 

@@ -69,7 +69,7 @@ impl Frame {
     }
 
     /// Decodes the first frame in `bytes` and returns it with its encoded length. None if it is incomplete or
-    /// damaged. At the end of a file this means an interrupted write, unless [`Frame::is_later`].
+    /// damaged. At the end of a file this means an interrupted write, unless [`Frame::is_from_newer_release`].
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<(Frame, usize)> {
         let FrameRef { at, step, offset, encoded, .. } = FrameRef::parse(bytes)?;
@@ -80,7 +80,7 @@ impl Frame {
 
     /// Whether there is a complete frame of a kind that only a later release knows. It must not be truncated.
     #[must_use]
-    pub fn is_later(bytes: &[u8]) -> bool {
+    pub fn is_from_newer_release(bytes: &[u8]) -> bool {
         payload(bytes).is_some() && Self::decode(bytes).is_none()
     }
 }

@@ -34,7 +34,7 @@ pub use cursor::{Cursor, Selection};
 pub use files::LogFile;
 pub use frame::{Content, Frame, FrameRef, MAX_FRAME_BYTES, Stream};
 pub use lines::{Line, LineSplitter, LineStart};
-pub use outline::{Outline, Outliner, Section};
+pub use outline::{Outline, OutlineBuilder, Section};
 pub use reader::{Page, follow, read};
 pub use replay_log::Event;
 pub use replica::CopyWriter;
@@ -80,13 +80,13 @@ struct Limits {
 
 /// Settings for a job whose output is searched for commands and secrets.
 #[derive(Debug, Clone, Default)]
-pub struct Listening {
+pub struct FilterSettings {
     /// Secrets to mask, as (name, value).
     pub secrets: Vec<(String, String)>,
     /// Whether to keep `::debug::` lines.
     pub debug: bool,
     /// Where the files of problem matchers may be. The first is the workspace.
-    pub directories: Vec<crate::artifacts::Shared>,
+    pub directories: Vec<crate::artifacts::SharedDirectory>,
     /// The release that all nodes have.
     pub release: domain::Release,
 }
@@ -119,7 +119,7 @@ impl LogStore {
     }
 
     /// File name of an attempt's replay log. It is never shown, and deleted with the workspace.
-    pub const JOURNAL: &str = "journal";
+    pub const REPLAY_LOG_FILE: &str = "journal";
 
     /// Opens an attempt's log, at the place where an earlier process left it. Passes all earlier events
     /// except output to `seen`. Blocking.
@@ -132,11 +132,12 @@ impl LogStore {
         attempt: AttemptId,
         spool: &Path,
         events: usize,
-        settings: Option<&Listening>,
+        settings: Option<&FilterSettings>,
         seen: &mut dyn FnMut(Event),
     ) -> Result<SpoolCopier, Error> {
         let (sender, _) = watch::channel(WriteProgress::default());
-        let (log, replay_log) = (self.log_path(attempt), self.attempt_dir(attempt).join(Self::JOURNAL));
+        let (log, replay_log) =
+            (self.log_path(attempt), self.attempt_dir(attempt).join(Self::REPLAY_LOG_FILE));
         let filter = settings.map(filter::Filter::new);
         let limits = Limits { output: self.cap_bytes, events };
         let copier =

@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Range;
 
-use domain::Level;
+use domain::AnnotationLevel;
 use serde::{Deserialize, Serialize};
 
 use super::frame::{Content, FrameRef};
@@ -83,9 +83,9 @@ impl Outline {
         }
         let section = self.section(step);
         section.lines.end += 1;
-        let first = match Severity::of(line.bytes) {
-            Some(Severity::Reported(Level::Error)) => &mut section.reported_error,
-            Some(Severity::Guessed(Level::Error)) => &mut section.guessed_error,
+        let first = match Severity::from_line(line.bytes) {
+            Some(Severity::Reported(AnnotationLevel::Error)) => &mut section.reported_error,
+            Some(Severity::Guessed(AnnotationLevel::Error)) => &mut section.guessed_error,
             _ => return,
         };
         first.get_or_insert(line.start.number);
@@ -94,14 +94,14 @@ impl Outline {
 
 /// Builds an outline from all frames of a log.
 #[derive(Debug, Default)]
-pub struct Outliner {
+pub struct OutlineBuilder {
     outline: Outline,
     lines: LineSplitter,
     /// Taken from the node's notes. The step of an output frame is whatever the job has put into its spool.
     running: Option<u16>,
 }
 
-impl Outliner {
+impl OutlineBuilder {
     pub fn push(&mut self, frame: &FrameRef<'_>) {
         self.lines.push(frame, |line| self.outline.add(self.running, line));
         match &frame.note {

@@ -7,12 +7,12 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use domain::{Annotation, Level};
+use domain::{Annotation, AnnotationLevel};
 use rustix::fs::OFlags;
 use workflow::steps::commands::Command;
 use workflow::steps::matchers::Matchers;
 
-use crate::artifacts::Shared;
+use crate::artifacts::SharedDirectory;
 
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 /// Only this much of a line is matched.
@@ -25,7 +25,7 @@ const MAX_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct ProblemScanner {
     /// The first is the workspace.
-    directories: Vec<Shared>,
+    directories: Vec<SharedDirectory>,
     /// By stream.
     matchers: [Matchers; 2],
     lines: [Vec<u8>; 2],
@@ -35,11 +35,11 @@ pub(super) struct ProblemScanner {
 
 pub(super) fn warning(message: String) -> Annotation {
     let (title, file) = (String::new(), String::new());
-    Annotation { level: Level::Warning, message, title, file, line: 0, column: 0, step: 0 }
+    Annotation { level: AnnotationLevel::Warning, message, title, file, line: 0, column: 0, step: 0 }
 }
 
 impl ProblemScanner {
-    pub(super) fn new(directories: Vec<Shared>) -> Self {
+    pub(super) fn new(directories: Vec<SharedDirectory>) -> Self {
         Self { directories, ..Self::default() }
     }
 
@@ -149,13 +149,13 @@ impl ProblemScanner {
         path.into_os_string().into_string().ok().filter(|_| is_there)
     }
 
-    fn locate(&self, file: &str) -> Option<(&Shared, PathBuf)> {
+    fn locate(&self, file: &str) -> Option<(&SharedDirectory, PathBuf)> {
         let path = safe_fs::normalized(&self.directories.first()?.in_job.join(file));
         self.directories.iter().find_map(|one| Some((one, path.strip_prefix(&one.in_job).ok()?.to_owned())))
     }
 }
 
-fn open(directory: &Shared, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
+fn open(directory: &SharedDirectory, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
     safe_fs::open_beneath(safe_fs::open_root(&directory.on_node)?.as_fd(), path, flags)
 }
 
@@ -175,7 +175,7 @@ mod tests {
             problems.end_line(0).map(|found| found.level)
         };
         let levels = [Duration::ZERO, 2 * MAX_TIME, 2 * MAX_TIME].map(&mut level_after);
-        assert_eq!(levels, [Some(Level::Error), Some(Level::Warning), None]);
+        assert_eq!(levels, [Some(AnnotationLevel::Error), Some(AnnotationLevel::Warning), None]);
         Ok(())
     }
 }

@@ -15,7 +15,7 @@ use super::cursor::{Cursor, Selection, damaged_frame};
 use super::disk::{read_all_frames, read_frames};
 use super::frame::{Frame, FrameRef};
 use super::index::{BLOCK_BYTES, Block, TailSearch};
-use super::outline::{Outline, Outliner};
+use super::outline::{Outline, OutlineBuilder};
 use super::{Error, LogStore};
 use crate::blobs::{ByteStream, blocking};
 
@@ -28,7 +28,7 @@ const WRITER_POLL: Duration = Duration::from_millis(10);
 struct Index {
     blocks: Mutex<Vec<Block>>,
     /// With the position in the file up to which it has read.
-    outliner: Mutex<(Outliner, u64)>,
+    outliner: Mutex<(OutlineBuilder, u64)>,
 }
 
 /// The indexes of the log files that were searched last. Each search adds only what was written since.

@@ -25,11 +25,11 @@ pub(super) const MAX_BYTES: u64 = 32 * 1024 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A frame from the container's init process, other than output.
-    Told(wire::Frame),
+    InitFrame(wire::Frame),
     /// A command in a step's output.
-    Heard(Command),
+    Command(Command),
     /// State that the node needs after a restart.
-    Noted(Vec<u8>),
+    NodeData(Vec<u8>),
 }
 
 /// The stored form of a command.
@@ -62,7 +62,7 @@ impl ReplayLog {
         let (mut found, mut used) = (Vec::new(), 0);
         while let Some((at, event, len)) = decode(&bytes[used..]) {
             used += len;
-            if !matches!(event, Event::Heard(_)) {
+            if !matches!(event, Event::Command(_)) {
                 spool_position = spool_position.max(at);
             }
             found.push((at, event, used));
@@ -99,10 +99,10 @@ impl ReplayLog {
 
 fn encode(spool_position: u64, event: &Event, out: &mut Vec<u8>) {
     let (kind, content) = match event {
-        Event::Told(frame) => (0, frame.encode()),
+        Event::InitFrame(frame) => (0, frame.encode()),
         // Cannot fail: every field can be encoded.
-        Event::Heard(command) => (1, codec::encode(&to_stored(command)).unwrap_or_default()),
-        Event::Noted(bytes) => (2, bytes.clone()),
+        Event::Command(command) => (1, codec::encode(&to_stored(command)).unwrap_or_default()),
+        Event::NodeData(bytes) => (2, bytes.clone()),
     };
     let start = out.len();
     out.extend_from_slice(&[0; HEADER_BYTES]);
@@ -129,9 +129,9 @@ fn decode(bytes: &[u8]) -> Option<(u64, Event, usize)> {
     let spool_position = u64::from_le_bytes(payload.get(..8)?.try_into().ok()?);
     let content = &payload[FIXED_PAYLOAD_BYTES..];
     let event = match payload[8] {
-        0 => Event::Told(wire::Frame::decode(content).ok()??.0),
-        1 => Event::Heard(from_stored(codec::decode(content, content.len()).ok()?)),
-        2 => Event::Noted(content.to_vec()),
+        0 => Event::InitFrame(wire::Frame::decode(content).ok()??.0),
+        1 => Event::Command(from_stored(codec::decode(content, content.len()).ok()?)),
+        2 => Event::NodeData(content.to_vec()),
         _ => return None,
     };
     Some((spool_position, event, HEADER_BYTES + payload.len()))

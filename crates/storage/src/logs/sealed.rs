@@ -20,8 +20,8 @@ use super::cursor::{Cursor, Selection};
 use super::disk::read_all_frames;
 use super::frame::MAX_ENCODED_BYTES;
 use super::index::{BLOCK_BYTES, Block, TailSearch};
-use super::outline::{Outline, Outliner};
-use crate::blobs::{Blobs, ByteStream, Put, Source, blocking};
+use super::outline::{Outline, OutlineBuilder};
+use crate::blobs::{BlobWriter, Blobs, ByteStream, Source, blocking};
 
 const MAGIC: [u8; 8] = *b"TROUPEL1";
 const FOOTER_BYTES: u64 = 24;
@@ -44,7 +44,7 @@ impl LogStore {
             block: Block::at(0),
             frames: Vec::new(),
             index: Vec::new(),
-            outliner: Outliner::default(),
+            outliner: OutlineBuilder::default(),
         };
         let size = file.metadata()?.len();
         let frame_bytes = read_all_frames(&file, 0..size, |frame| {
@@ -61,12 +61,12 @@ impl LogStore {
 }
 
 struct Writer {
-    put: Put,
+    put: BlobWriter,
     compressor: zstd::bulk::Compressor<'static>,
     block: Block,
     frames: Vec<u8>,
     index: Vec<u8>,
-    outliner: Outliner,
+    outliner: OutlineBuilder,
 }
 
 impl Writer {

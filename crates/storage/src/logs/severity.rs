@@ -2,7 +2,7 @@
 //!
 //! Every line of every log passes through here while its job waits to end, so the rest of a line is not read.
 
-use domain::Level;
+use domain::AnnotationLevel;
 use workflow::steps::commands::{self, Command};
 
 /// Enough for a path and the word after it.
@@ -11,14 +11,14 @@ const HEAD_BYTES: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
     /// By a workflow command, such as `::error::`.
-    Reported(Level),
+    Reported(AnnotationLevel),
     /// From the words that compilers and test runners use.
-    Guessed(Level),
+    Guessed(AnnotationLevel),
 }
 
 impl Severity {
     #[must_use]
-    pub fn of(line: &[u8]) -> Option<Self> {
+    pub fn from_line(line: &[u8]) -> Option<Self> {
         let line = line.trim_ascii_start();
         match line {
             // Shorter than any of the words.
@@ -35,12 +35,12 @@ impl Severity {
     }
 }
 
-fn guess_level(head: &[u8]) -> Option<Level> {
+fn guess_level(head: &[u8]) -> Option<AnnotationLevel> {
     let (first, rest) = first_word(head);
-    let error_if = |is_error: bool| is_error.then_some(Level::Error);
+    let error_if = |is_error: bool| is_error.then_some(AnnotationLevel::Error);
     match first {
-        b"FAIL" | b"FAILED" | b"[ERROR]" => Some(Level::Error),
-        b"[WARNING]" => Some(Level::Warning),
+        b"FAIL" | b"FAILED" | b"[ERROR]" => Some(AnnotationLevel::Error),
+        b"[WARNING]" => Some(AnnotationLevel::Warning),
         b"---" => error_if(rest.starts_with(b" FAIL:")),
         b"not" => error_if(rest.starts_with(b" ok ")),
         b"npm" => error_if(matches!(first_word(rest).0, b"ERR!" | b"error")),
@@ -51,11 +51,13 @@ fn guess_level(head: &[u8]) -> Option<Level> {
     }
 }
 
-fn level_from_label(word: &[u8]) -> Option<Level> {
+fn level_from_label(word: &[u8]) -> Option<AnnotationLevel> {
     match word.strip_suffix(b":").unwrap_or(word) {
-        b"error" | b"ERROR" | b"fatal" | b"FATAL" | b"FAIL" | b"FAILED" | b"panic" => Some(Level::Error),
-        b"warning" | b"Warning" | b"WARNING" => Some(Level::Warning),
-        word => (word.starts_with(b"error[") || word.ends_with(b"Error")).then_some(Level::Error),
+        b"error" | b"ERROR" | b"fatal" | b"FATAL" | b"FAIL" | b"FAILED" | b"panic" => {
+            Some(AnnotationLevel::Error)
+        }
+        b"warning" | b"Warning" | b"WARNING" => Some(AnnotationLevel::Warning),
+        word => (word.starts_with(b"error[") || word.ends_with(b"Error")).then_some(AnnotationLevel::Error),
     }
 }
 
@@ -70,7 +72,7 @@ mod tests {
 
     #[test]
     fn errors_of_common_tools_are_recognised_and_mere_mentions_are_not() {
-        let of = |line: &str| Severity::of(line.as_bytes());
+        let of = |line: &str| Severity::from_line(line.as_bytes());
         for line in [
             "\x1b[1m\x1b[91merror[E0308]\x1b[0m: mismatched types",
             "\x1b[01m\x1b[Ka.c:3:5:\x1b[m\x1b[K \x1b[01;31m\x1b[Kerror: \x1b[m\x1b[Kexpected ';'",
@@ -82,14 +84,14 @@ mod tests {
             "not ok 3 - sums",
             "npm error code 1",
         ] {
-            assert_eq!(of(line), Some(Severity::Guessed(Level::Error)), "{line}");
+            assert_eq!(of(line), Some(Severity::Guessed(AnnotationLevel::Error)), "{line}");
         }
         for line in
             ["", "Compiling thiserror", "error.rs", "test error::shown ... ok", "errors: 0", "::error"]
         {
             assert_eq!(of(line), None, "{line}");
         }
-        assert_eq!(of("a.c:1:1: warning: unused"), Some(Severity::Guessed(Level::Warning)));
-        assert_eq!(of(" ::error file=a::b"), Some(Severity::Reported(Level::Error)));
+        assert_eq!(of("a.c:1:1: warning: unused"), Some(Severity::Guessed(AnnotationLevel::Warning)));
+        assert_eq!(of(" ::error file=a::b"), Some(Severity::Reported(AnnotationLevel::Error)));
     }
 }

@@ -17,7 +17,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::{StartHandshake, TlsStream};
 
 use super::PortState;
-use crate::join::Conversation;
+use crate::join::JoinConnection;
 use crate::protocol::{self, JOIN, JOIN_VERSIONS, NO_VERSION};
 use crate::{Link, LinkStream, PeerName, Protocol, Versions, keepalive, refusal};
 
@@ -69,7 +69,7 @@ impl PortState {
             return self.refuse(remote, "no common version of the join protocol");
         }
         let until = Instant::now() + self.limits.conversation;
-        let conversation = Conversation::accepted(stream.into(), remote, until, permit);
+        let conversation = JoinConnection::accepted(stream.into(), remote, until, permit);
         match self.join_sender.try_send(conversation) {
             Ok(()) => self.counts.strangers.fetch_add(1, Ordering::Relaxed),
             Err(_) => self.counts.strangers_over_limit.fetch_add(1, Ordering::Relaxed),

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-use domain::{Annotation, Level};
+use domain::{Annotation, AnnotationLevel};
 use futures::TryStreamExt;
 use storage::blobs::blocking;
 use storage::logs::{self, FrameRef, LineSplitter, Severity};
@@ -80,10 +80,12 @@ impl Collector for Window {
 
 pub(super) fn display_line(line: logs::Line<'_>) -> Line {
     let mark =
-        Severity::of(line.bytes).map(|(Severity::Reported(level) | Severity::Guessed(level))| match level {
-            Level::Error => Mark::Error,
-            Level::Warning => Mark::Warning,
-            Level::Notice => Mark::Notice,
+        Severity::from_line(line.bytes).map(|(Severity::Reported(level) | Severity::Guessed(level))| {
+            match level {
+                AnnotationLevel::Error => Mark::Error,
+                AnnotationLevel::Warning => Mark::Warning,
+                AnnotationLevel::Notice => Mark::Notice,
+            }
         });
     let bytes = match mark.and_then(|_| commands::parse(&String::from_utf8_lossy(line.bytes))) {
         Some(Command::Annotate(annotation)) => format_annotation(&annotation).into_bytes(),

@@ -119,7 +119,7 @@ impl RunPage<'_> {
     fn notices(&self) -> Markup {
         let (queries, view) = (self.queries, &self.view);
         let reviews =
-            queries.jobs_of(self.id).filter(|(id, _)| queries.hold(*id) == Some(domain::Hold::Review));
+            queries.jobs_of(self.id).filter(|(id, _)| queries.hold(*id) == Some(domain::HoldReason::Review));
         html! {
             @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
             @if view.needs_approval {

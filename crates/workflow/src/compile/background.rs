@@ -3,7 +3,7 @@
 
 use domain::{Action, StepSpec};
 
-use crate::diagnostic::{At, excerpt};
+use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::model::{self, Located, Step};
 
@@ -50,7 +50,7 @@ pub(super) fn wait_for_rest(earlier: &[StepSpec], from: usize) -> Action {
 }
 
 /// Only scripts and JavaScript actions can run beside other steps.
-pub(super) fn check(action: &Action, at: At, diags: &mut Diagnostics) {
+pub(super) fn check(action: &Action, at: Position, diags: &mut Diagnostics) {
     let kind = match action {
         Action::Wait { .. } => return diags.invalid(at, "a step in `parallel` must have `run` or `uses`"),
         Action::Composite { .. } => "a composite action",

@@ -4,12 +4,12 @@ use domain::{ActionSource, EventKind, limits};
 
 use super::job;
 use super::uses::ActionInliner;
-use crate::diagnostic::{At, excerpt};
+use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::file_cache::{FileTracker, qualify_uses};
 use crate::filter::{Filter, MAX_BYTES};
 use crate::model::{
-    Call, Job, Located, Patterns, Permissions, Pinned, Trigger, Work, Workflow, check_and_record_calls,
+    Call, Job, Located, Patterns, Permissions, PinResult, Trigger, Work, Workflow, check_and_record_calls,
 };
 use crate::remote::Remote;
 
@@ -65,7 +65,8 @@ pub(crate) fn check(
 /// GitHub warns here too: there, every later run of the default branch restores such caches.
 fn warn_of_untrusted_cache_writes(workflow: &Workflow, diags: &mut Diagnostics) {
     let mut events = workflow.on.iter().map(|trigger| trigger.event.value.as_str());
-    let Some(event) = events.find(|name| EventKind::named(name).is_some_and(EventKind::is_outside)) else {
+    let Some(event) = events.find(|name| EventKind::from_name(name).is_some_and(EventKind::is_outside))
+    else {
         return;
     };
     let modes = workflow.jobs.iter().flat_map(|job| &job.cache_mode).chain(&workflow.cache_mode);
@@ -83,9 +84,9 @@ fn why_call_is_unavailable(
 ) -> Option<String> {
     let (uses, name) = (&qualify_uses(&call.workflow.value, source), excerpt(&call.workflow.value));
     match Remote::parse(uses).map(|remote| files.pin(&remote)) {
-        Some(Pinned::Unknown) => return None,
-        Some(Pinned::Refused(why)) => return Some(format!("cannot call the workflow {name:?}: {why}")),
-        Some(Pinned::At(_)) | None => {}
+        Some(PinResult::Unknown) => return None,
+        Some(PinResult::Refused(why)) => return Some(format!("cannot call the workflow {name:?}: {why}")),
+        Some(PinResult::At(_)) | None => {}
     }
     files.workflow(uses).is_none().then(|| format!("there is no workflow {name:?} at this commit"))
 }
@@ -118,7 +119,7 @@ fn check_trigger(trigger: &Trigger, diags: &mut Diagnostics) {
     }
 }
 
-fn check_filter_pair(patterns: &Patterns, key_path: &str, at: At, diags: &mut Diagnostics) {
+fn check_filter_pair(patterns: &Patterns, key_path: &str, at: Position, diags: &mut Diagnostics) {
     if patterns.only.is_some() && patterns.ignored.is_some() {
         diags.invalid(
             at,
@@ -130,7 +131,7 @@ fn check_filter_pair(patterns: &Patterns, key_path: &str, at: At, diags: &mut Di
     }
 }
 
-fn check_filter(patterns: &[Located<String>], key_path: &str, at: At, diags: &mut Diagnostics) {
+fn check_filter(patterns: &[Located<String>], key_path: &str, at: Position, diags: &mut Diagnostics) {
     let at = patterns.first().map_or(at, |first| first.at);
     if patterns.len() > MAX_PATTERNS {
         diags.unsupported(

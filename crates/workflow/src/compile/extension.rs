@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::{duration, size};
-use domain::{Requirements, Resources, Retry, check_word, limits};
+use domain::{Requirements, Resources, Retry, check_identifier, limits};
 use globset::GlobBuilder;
 
 use super::fields::{Fields, boolean, number, text, texts};
 use super::placement::Placement;
-use crate::diagnostic::{At, excerpt};
+use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::yaml::Node;
 
@@ -49,7 +49,7 @@ impl Default for Extension {
             priority: 0,
             resources: Resources::DEFAULT,
             is_unsized: true,
-            retry: Retry::of_losses(DEFAULT_ATTEMPTS),
+            retry: Retry::only_on_loss(DEFAULT_ATTEMPTS),
             spread: false,
             requirements: Requirements::default(),
             placement: Placement::default(),
@@ -109,7 +109,7 @@ fn parse_artifacts(node: &Node, diags: &mut Diagnostics) -> Vec<String> {
     patterns.into_iter().filter_map(|(at, pattern)| parse_artifact_pattern(pattern, at, diags)).collect()
 }
 
-fn parse_artifact_pattern(pattern: String, at: At, diags: &mut Diagnostics) -> Option<String> {
+fn parse_artifact_pattern(pattern: String, at: Position, diags: &mut Diagnostics) -> Option<String> {
     let Some(why) = pattern_problem(&pattern) else { return Some(pattern) };
     diags.unsupported(at, format!("x-troupe.artifacts has {:?}: {why}", excerpt(&pattern)));
     None
@@ -140,7 +140,7 @@ fn pattern_problem(pattern: &str) -> Option<String> {
 
 /// Without `on`, all outcomes are retried.
 fn parse_retry(node: &Node, diags: &mut Diagnostics) -> Retry {
-    let mut read = Retry { failed: true, timed_out: true, ..Retry::of_losses(DEFAULT_ATTEMPTS) };
+    let mut read = Retry { failed: true, timed_out: true, ..Retry::only_on_loss(DEFAULT_ATTEMPTS) };
     let Some(mut fields) = Fields::from_node(node, "x-troupe.retry", diags) else { return read };
     if let Some(node) = fields.take("attempts") {
         let attempts = number(node, "x-troupe.retry.attempts", 1, limits::MAX_ATTEMPTS, diags);
@@ -208,17 +208,17 @@ fn parse_devices(node: &Node, diags: &mut Diagnostics) -> BTreeMap<Arc<str>, u16
     for (kind, count) in
         Fields::from_node(node, KEY_PATH, diags).map(Fields::into_entries).unwrap_or_default()
     {
-        if let Err(why) = check_word("kind of device", &kind.text) {
+        if let Err(why) = check_identifier("kind of device", &kind.text) {
             diags.unsupported(kind.at, format!("{KEY_PATH} has an {why}"));
             continue;
         }
         let count = number(count, &format!("{KEY_PATH}.{}", kind.text), 1, limits::MAX_DEVICES as u16, diags);
         read.extend(count.map(|count| (kind.text.as_str().into(), count)));
     }
-    if read.len() > limits::MAX_TRAITS {
+    if read.len() > limits::MAX_NODE_PROPERTIES {
         diags.unsupported(
             node.at,
-            format!("{} kinds in {KEY_PATH}, the limit is {}", read.len(), limits::MAX_TRAITS),
+            format!("{} kinds in {KEY_PATH}, the limit is {}", read.len(), limits::MAX_NODE_PROPERTIES),
         );
     }
     read

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
-use crate::diagnostic::{At, closest_match, excerpt};
+use crate::diagnostic::{Position, closest_match, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::yaml::{Key, Node, Value};
 
@@ -54,7 +54,13 @@ impl<'a> Fields<'a> {
 }
 
 /// Refuses a key and lists the allowed ones.
-pub(super) fn not_supported(key: &str, at: At, key_path: &str, allowed: &[&str], diags: &mut Diagnostics) {
+pub(super) fn not_supported(
+    key: &str,
+    at: Position,
+    key_path: &str,
+    allowed: &[&str],
+    diags: &mut Diagnostics,
+) {
     let near = closest_match(allowed.iter().copied(), key);
     let hint = near.map(|near| format!(" Did you mean {near:?}?")).unwrap_or_default();
     let (key, allowed) = (excerpt(key), allowed.join(", "));
@@ -107,7 +113,7 @@ where
 }
 
 /// A single value or a list.
-pub(super) fn texts(node: &Node, key_path: &str, diags: &mut Diagnostics) -> Vec<(At, String)> {
+pub(super) fn texts(node: &Node, key_path: &str, diags: &mut Diagnostics) -> Vec<(Position, String)> {
     match &node.value {
         Value::List(items) => {
             items.iter().filter_map(|item| Some((item.at, text(item, key_path, diags)?))).collect()

@@ -7,7 +7,7 @@ use super::extension::parse_extension;
 use super::step::{Defaults, compile_steps};
 use super::text::{env, optional_source_text, variables};
 use super::uses::ActionInliner;
-use crate::diagnostic::{At, excerpt};
+use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::model::{self, Dynamic, Steps, Workflow};
 
@@ -67,7 +67,7 @@ pub(super) fn check(
     let is_read = !diags.is_invalid_within(job.id.at, next);
     // GitHub reports unknown needs, too, but only if the rest of the file is valid.
     for need in job.needs.iter().filter(|need| workflow.jobs.iter().all(|job| job.id.value != need.value)) {
-        if !diags.is_invalid_within(need.at, Some(At { column: need.at.column + 1, ..need.at })) {
+        if !diags.is_invalid_within(need.at, Some(Position { column: need.at.column + 1, ..need.at })) {
             diags.invalid(need.at, model::unknown_need(job, &need.value, &workflow.jobs));
         }
     }
@@ -98,7 +98,7 @@ pub(crate) fn compile_job(
     all.extend(env(work.env.as_ref(), "env", diags));
     let defaults = Defaults::default().with(&workflow.defaults, diags).with(&work.defaults, diags);
     let extension = work.extension.as_ref().map(|found| parse_extension(&found.0, diags)).unwrap_or_default();
-    let minutes = work.timeout_minutes.as_ref().and_then(|minutes| minutes.value.known().copied());
+    let minutes = work.timeout_minutes.as_ref().and_then(|minutes| minutes.value.literal().copied());
     JobSpec {
         expressions: true,
         id: job.id.value.clone(),

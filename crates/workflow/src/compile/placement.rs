@@ -1,9 +1,9 @@
 //! Reads `require`, `prefer` and `tolerate` of `x-troupe`, and evaluates the `${{ }}` in them.
 
-use domain::{Requirements, check_word, limits};
+use domain::{Requirements, check_identifier, limits};
 
 use super::fields::Fields;
-use crate::diagnostic::{At, Diagnostic, excerpt};
+use crate::diagnostic::{Diagnostic, Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::{NoEnvironment, Object, Value};
 use crate::schema::{IN_JOB, read_text};
@@ -79,7 +79,7 @@ impl Key {
         }
     }
 
-    fn error(self, at: At, problem: &str) -> Diagnostic {
+    fn error(self, at: Position, problem: &str) -> Diagnostic {
         at.unsupported(format!("x-troupe.{} {problem}", self.name()))
     }
 
@@ -97,7 +97,7 @@ impl Key {
         None
     }
 
-    fn add(self, text: &str, at: At, all: &mut Requirements) -> Result<(), Diagnostic> {
+    fn add(self, text: &str, at: Position, all: &mut Requirements) -> Result<(), Diagnostic> {
         let condition = || {
             let parsed = text.parse::<domain::Expression>();
             parsed.map_err(|error| self.error(at, &format!("has {:?}: {error}", excerpt(text))))
@@ -115,9 +115,9 @@ impl Key {
                 at_most(limits::MAX_PREFERENCES, all.prefer.len())?;
             }
             Self::Tolerate => {
-                check_word("taint", text).map_err(|why| self.error(at, &format!("has an {why}")))?;
+                check_identifier("taint", text).map_err(|why| self.error(at, &format!("has an {why}")))?;
                 all.tolerate.insert(text.to_owned());
-                at_most(limits::MAX_TRAITS, all.tolerate.len())?;
+                at_most(limits::MAX_NODE_PROPERTIES, all.tolerate.len())?;
             }
         }
         Ok(())

@@ -1,14 +1,14 @@
-//! Converts the action of a step when the step is reached. See [`LateAction`].
+//! Converts the action of a step when the step is reached. See [`DeferredAction`].
 
-use domain::{Action, LateAction, Variables};
+use domain::{Action, DeferredAction, Variables};
 
 use super::uses::{ActionInliner, compile_published_action, inline_action};
-use crate::diagnostic::At;
+use crate::diagnostic::Position;
 use crate::diagnostic_list::Diagnostics;
 use crate::file_cache::{ActionLocation, FileCache, FileTracker};
 use crate::model::{Files, Located};
 
-/// The `digest` of [`LateAction::InWorkspace`] for the action that `files` has at this path. Parses nothing.
+/// The `digest` of [`DeferredAction::InWorkspace`] for the action that `files` has at this path. Parses nothing.
 #[must_use]
 pub fn digest_of_action(path: &str, files: &dyn Files) -> Option<[u8; 32]> {
     FileTracker::new(&FileCache::new(files)).digest(&ActionLocation { source: None, path: path.to_owned() })
@@ -19,17 +19,21 @@ pub fn digest_of_action(path: &str, files: &dyn Files) -> Option<[u8; 32]> {
 ///
 /// # Errors
 /// The first thing that is wrong with the action, or with one that it uses.
-pub fn late_action(late: &LateAction, inputs: &Variables, files: &dyn Files) -> Result<Action, String> {
+pub fn compile_runtime_action(
+    late: &DeferredAction,
+    inputs: &Variables,
+    files: &dyn Files,
+) -> Result<Action, String> {
     let cache = FileCache::new(files);
     let used = FileTracker::new(&cache);
     let (mut inliner, mut diags) = (ActionInliner::new(&used, None), Diagnostics::default());
-    let located = |value: &String| Located { at: At::START, value: value.clone() };
+    let located = |value: &String| Located { at: Position::START, value: value.clone() };
     let action = match late {
-        LateAction::InWorkspace { path, with, .. } => {
+        DeferredAction::InWorkspace { path, with, .. } => {
             let place = ActionLocation { source: None, path: path.clone() };
             inline_action(place, &located(path), with.clone(), &mut inliner, &mut diags)
         }
-        LateAction::Published { uses } => {
+        DeferredAction::Published { uses } => {
             compile_published_action(&located(uses), inputs.clone(), &mut inliner, &mut diags)
         }
     };

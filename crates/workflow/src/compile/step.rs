@@ -1,6 +1,6 @@
 //! Converts steps to `domain::StepSpec`.
 
-use domain::{Action, ActionSource, LateAction, Program, Runtime, StepSpec};
+use domain::{Action, ActionSource, DeferredAction, Program, Runtime, StepSpec};
 
 use super::background;
 use super::text::{checked_source_text, env, optional_source_text, variables};
@@ -101,8 +101,8 @@ fn size_of_step(step: &StepSpec) -> usize {
         }
     };
     let of_late = late.as_deref().map_or(0, |late| match late {
-        LateAction::InWorkspace { path, with, .. } => path.len() + size_of_variables(with),
-        LateAction::Published { uses } => uses.len(),
+        DeferredAction::InWorkspace { path, with, .. } => path.len() + size_of_variables(with),
+        DeferredAction::Published { uses } => uses.len(),
     });
     size_of_texts([id, name, condition, timeout_minutes, continue_on_error])
         + of_late
@@ -167,14 +167,14 @@ fn compile_step(
 
 /// The name of a step that has only this script. Its expressions are evaluated when the step is reached.
 #[must_use]
-pub fn title_of(script: &str) -> String {
+pub fn default_script_title(script: &str) -> String {
     format!("Run {}", first_line(script, 100))
 }
 
 /// The name that GitHub gives a step without one.
 fn default_title(action: &model::Action) -> String {
     match action {
-        model::Action::Run { script, .. } => title_of(&super::source_text(script)),
+        model::Action::Run { script, .. } => default_script_title(&super::source_text(script)),
         model::Action::Uses { action, .. } => {
             format!("Run {}", action.value.chars().take(100).collect::<String>())
         }

@@ -1,15 +1,15 @@
 //! Converts `uses` of a step: actions built into Troupe, images, and actions of this and other repositories.
 
-use domain::{Action, ActionSource, LateAction, Native, Program, Runtime, Variables};
+use domain::{Action, ActionSource, BuiltinAction, DeferredAction, Program, Runtime, Variables};
 
 use super::step::{Defaults, compile_steps, inputs};
 use crate::budget::Budget;
 use crate::built_in;
-use crate::diagnostic::{At, closest_match, excerpt};
+use crate::diagnostic::{Position, closest_match, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::file_cache::{ActionLocation, FileTracker, LoadError};
-use crate::model::{ActionInput, Files, Located, Pinned, Runs};
-use crate::remote::{Remote, directory_of};
+use crate::model::{ActionInput, Files, Located, PinResult, Runs};
+use crate::remote::{Remote, local_directory};
 use crate::template::Template;
 
 /// Matches GitHub's value.
@@ -44,14 +44,14 @@ impl<'a> ActionInliner<'a> {
     }
 
     /// Counts the bytes of a step. Reports an error and returns false if the job's steps are too large.
-    pub(super) fn count_bytes(&mut self, bytes: usize, at: At, diags: &mut Diagnostics) -> bool {
+    pub(super) fn count_bytes(&mut self, bytes: usize, at: Position, diags: &mut Diagnostics) -> bool {
         let Err(over) = self.budget.take(bytes) else { return true };
         diags.unsupported(at, format!("the steps of the job take {over}, those of actions included"));
         false
     }
 
     /// Counts one more step. Reports an error and returns false if that is too many.
-    pub(super) fn count_step(&mut self, at: At, diags: &mut Diagnostics) -> bool {
+    pub(super) fn count_step(&mut self, at: Position, diags: &mut Diagnostics) -> bool {
         if self.remaining_steps == 0 {
             diags.unsupported(at, format!("more than {MAX_STEPS} steps, those of actions included"));
             return false;
@@ -77,7 +77,7 @@ pub(super) fn compile_uses(
     with: Option<&Template>,
     inliner: &mut ActionInliner<'_>,
     diags: &mut Diagnostics,
-) -> Option<(Action, Option<LateAction>)> {
+) -> Option<(Action, Option<DeferredAction>)> {
     let name = action.value.as_str();
     if let Some(image) = name.strip_prefix("docker://") {
         if image.is_empty() || image.starts_with('-') || image.contains(char::is_whitespace) {
@@ -86,7 +86,7 @@ pub(super) fn compile_uses(
         }
         return Some((Action::Docker { image: image.to_owned(), with: inputs(with) }, None));
     }
-    if let Some(path) = directory_of(name) {
+    if let Some(path) = local_directory(name) {
         if name.starts_with("./") {
             return compile_workspace_action(path, action, inputs(with), inliner, diags);
         }
@@ -109,8 +109,9 @@ pub(super) fn compile_uses(
     let path =
         name.split_once("://").and_then(|(_, rest)| rest.split_once('/')).map_or(name, |(_, path)| path);
     let known = path.split_once('@').map_or(path, |(name, _)| name);
-    if let Some(what) = Native::ALL.into_iter().find(|native| native.as_str().eq_ignore_ascii_case(known))
-        && (what == Native::Checkout
+    if let Some(what) =
+        BuiltinAction::ALL.into_iter().find(|native| native.as_str().eq_ignore_ascii_case(known))
+        && (what == BuiltinAction::Checkout
             || !Remote::parse(name).is_some_and(|at| inliner.files.prefers_javascript(&at)))
     {
         let (git_ref, mut with) = (path.split_once('@').map_or("", |(_, git_ref)| git_ref), inputs(with));
@@ -120,7 +121,7 @@ pub(super) fn compile_uses(
         super::versions::add_defaults(what, git_ref, &mut with);
         // The published artifact actions up to version 3 need a service that nodes do not have.
         let late = (version != 3 && built_in::may_be_unsupported(what, &with))
-            .then(|| LateAction::Published { uses: name.to_owned() });
+            .then(|| DeferredAction::Published { uses: name.to_owned() });
         return Some((Action::Native { what, with, version: version.into() }, late));
     }
     if GITHUB_ONLY_ACTIONS.iter().any(|start| known.to_ascii_lowercase().starts_with(start)) {
@@ -131,7 +132,7 @@ pub(super) fn compile_uses(
 }
 
 /// Warns of an unknown input. The action still gets it, as on GitHub.
-fn check_inputs(provided: &Variables, known: &[&str], at: At, diags: &mut Diagnostics) {
+fn check_inputs(provided: &Variables, known: &[&str], at: Position, diags: &mut Diagnostics) {
     let is_unknown =
         |name: &str| !name.is_empty() && known.iter().all(|known| !known.eq_ignore_ascii_case(name));
     if let Some((name, _)) = provided.iter().find(|(name, _)| is_unknown(name)) {
@@ -147,7 +148,7 @@ fn compile_workspace_action(
     with: Variables,
     inliner: &mut ActionInliner<'_>,
     diags: &mut Diagnostics,
-) -> Option<(Action, Option<LateAction>)> {
+) -> Option<(Action, Option<DeferredAction>)> {
     let location = ActionLocation { source: None, path: path.clone() };
     let expected = match inliner.files.action(&location) {
         Err(LoadError::NotFound) => {
@@ -160,7 +161,10 @@ fn compile_workspace_action(
         }
         _ => inline_action(location.clone(), action, with.clone(), inliner, diags)?,
     };
-    Some((expected, Some(LateAction::InWorkspace { path, with, digest: inliner.files.digest(&location) })))
+    Some((
+        expected,
+        Some(DeferredAction::InWorkspace { path, with, digest: inliner.files.digest(&location) }),
+    ))
 }
 
 pub(super) fn compile_published_action(
@@ -178,16 +182,16 @@ pub(super) fn compile_published_action(
         return None;
     };
     match inliner.files.pin(&remote) {
-        Pinned::At(source) => {
+        PinResult::At(source) => {
             let location = ActionLocation { source: Some(source), path: remote.path };
             inline_action(location, action, with, inliner, diags)
         }
-        Pinned::Refused(why) => {
+        PinResult::Refused(why) => {
             diags.unsupported(action.at, format!("cannot use the action {:?}: {why}", excerpt(name)));
             None
         }
         // The file is only checked here. Nothing can be said about this step, and nobody runs it.
-        Pinned::Unknown => Some(Action::default()),
+        PinResult::Unknown => Some(Action::default()),
     }
 }
 

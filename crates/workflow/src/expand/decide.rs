@@ -1,28 +1,28 @@
 //! Decides what an undecided job becomes once the jobs that it needs have ended.
 
-use domain::{ActionSource, Event, Undecided, Verdict};
+use domain::{ActionSource, Event, UndecidedSpec, Verdict};
 
 use super::Mint;
 use super::jobs::{RunBuilder, WorkflowScope, condition_holds, false_condition_reason};
-use crate::contexts::{self, Facts};
+use crate::contexts::{self, RunFacts};
 use crate::expression::{Object, Value};
 use crate::file_cache::{FileCache, FileTracker, read_pin, remote_key};
-use crate::graph::{Before, Outcome};
-use crate::model::{Condition, Files, Pinned};
+use crate::graph::{Outcome, UpstreamJobs};
+use crate::model::{Condition, Files, PinResult};
 use crate::read;
 use crate::remote::Remote;
 
 /// The job to decide, and everything its decision depends on.
 #[derive(Clone, Copy)]
-pub struct Asked<'a> {
-    pub undecided: &'a Undecided,
+pub struct DecisionInput<'a> {
+    pub undecided: &'a UndecidedSpec,
     pub key: &'a str,
     /// JSON, as stored by the cluster.
     pub contexts: &'a str,
     pub event: &'a Event,
-    pub facts: &'a Facts,
+    pub facts: &'a RunFacts,
     /// How each earlier job ended, by id.
-    pub before: &'a Before<'a>,
+    pub before: &'a UpstreamJobs<'a>,
     /// The context `needs`.
     pub needs: &'a Value,
 }
@@ -40,9 +40,9 @@ impl Files for StoredFiles<'_> {
         self.text(uses).map(|text| text.clone().into_bytes())
     }
 
-    fn pin(&self, at: &Remote) -> Pinned {
-        let found = self.text(&at.place()).and_then(|text| read_pin(at, text));
-        found.map_or_else(|| Pinned::Refused("it was not stored with the job".to_owned()), Pinned::At)
+    fn pin(&self, at: &Remote) -> PinResult {
+        let found = self.text(&at.repository_at_ref()).and_then(|text| read_pin(at, text));
+        found.map_or_else(|| PinResult::Refused("it was not stored with the job".to_owned()), PinResult::At)
     }
 
     fn remote_file(&self, source: &ActionSource, path: &str) -> Option<Vec<u8>> {
@@ -51,7 +51,7 @@ impl Files for StoredFiles<'_> {
 
     /// As when the run was created: the file of a built-in action is not stored.
     fn prefers_javascript(&self, at: &Remote) -> bool {
-        let Pinned::At(source) = self.pin(at) else { return false };
+        let PinResult::At(source) = self.pin(at) else { return false };
         let is_stored = |name| {
             self.text(&remote_key(&source, format!("{}/{name}", at.path).trim_start_matches('/'))).is_some()
         };
@@ -61,12 +61,12 @@ impl Files for StoredFiles<'_> {
 
 /// Errors become verdicts, too, so that they are shown with the run.
 #[must_use]
-pub fn decide(input: &Asked<'_>, mint: &dyn Mint) -> Verdict {
+pub fn decide(input: &DecisionInput<'_>, mint: &dyn Mint) -> Verdict {
     verdict(input, mint).unwrap_or_else(|reason| Verdict::Fail { reason })
 }
 
-fn verdict(input: &Asked<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
-    let Undecided { path, files } = input.undecided;
+fn verdict(input: &DecisionInput<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
+    let UndecidedSpec { path, files } = input.undecided;
     let files = StoredFiles(files);
     let bytes =
         files.file(&format!("./{path}")).ok_or_else(|| format!("{path} was not stored with the job"))?;
@@ -84,8 +84,9 @@ fn verdict(input: &Asked<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
     for (name, value) in contexts::read(input.contexts).iter() {
         known.insert(name, value.clone());
     }
-    let runs =
-        |before: &Before<'_>| condition_holds(job, before, &known).map_err(|found| format!("{path}:{found}"));
+    let runs = |before: &UpstreamJobs<'_>| {
+        condition_holds(job, before, &known).map_err(|found| format!("{path}:{found}"))
+    };
     if !runs(input.before)? {
         let condition = job.condition.as_ref();
         let condition = condition.filter(|found| found.written != "success()");
@@ -99,7 +100,7 @@ fn verdict(input: &Asked<'_>, mint: &dyn Mint) -> Result<Verdict, String> {
             None => Verdict::Skip,
         });
     }
-    let lasting = runs(&Before { cancelled: true, ..input.before.clone() })?;
+    let lasting = runs(&UpstreamJobs { cancelled: true, ..input.before.clone() })?;
     let cache = FileCache::new(&files);
     let used = FileTracker::new(&cache);
     let source = used.resolve_source(path);

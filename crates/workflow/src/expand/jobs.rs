@@ -9,7 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use domain::{
-    ActionSource, Condition, GroupSpec, JobForm, JobSpec, NewJob, PinnedAction, SpecBytes, Undecided, limits,
+    ActionSource, Condition, GroupSpec, JobForm, JobSpec, NewJob, PinnedAction, SpecBytes, UndecidedSpec,
+    limits,
 };
 
 use self::steps::ConvertedJob;
@@ -22,7 +23,7 @@ use crate::diagnostic::{Diagnostic, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Environment, Object, Status, Value, to_json};
 use crate::file_cache::FileTracker;
-use crate::graph::{Before, job_runs};
+use crate::graph::{UpstreamJobs, job_runs};
 use crate::model::{Job, Work, Workflow};
 use crate::variants::{Variant, variants};
 
@@ -177,13 +178,13 @@ impl<'a> RunBuilder<'a> {
     }
 
     fn runs_now(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, String> {
-        condition_holds(job, &Before::default(), scope.contexts)
+        condition_holds(job, &UpstreamJobs::default(), scope.contexts)
             .map_err(|found| format!("{}:{found}", scope.path))
     }
 
     /// Whether the job also runs if the run is cancelled.
     fn runs_after_cancel(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, String> {
-        let cancelled = Before { jobs: Vec::new(), cancelled: true };
+        let cancelled = UpstreamJobs { jobs: Vec::new(), cancelled: true };
         condition_holds(job, &cancelled, scope.contexts).map_err(|found| format!("{}:{found}", scope.path))
     }
 
@@ -204,7 +205,7 @@ impl<'a> RunBuilder<'a> {
         let mut files = used.stored_entries();
         files.retain(|(path, _)| *path != own.0);
         files.insert(0, own);
-        let undecided = Undecided { path: scope.path.to_owned(), files };
+        let undecided = UndecidedSpec { path: scope.path.to_owned(), files };
         let spec = self.intern_spec(Spec::Undecided(&undecided))?;
         let contexts = encode_contexts(scope.contexts)?;
         let name = display_name(job);
@@ -223,7 +224,7 @@ impl<'a> RunBuilder<'a> {
             return self.expand_variant(index, job, scope, first);
         }
         let strategy = first.contexts.get("strategy").cloned().unwrap_or(Value::Null);
-        let of = |name: &str| crate::contexts::of(&strategy, &[name]);
+        let of = |name: &str| crate::contexts::text_at(&strategy, &[name]);
         let max_parallel = of("max-parallel").parse::<u16>().unwrap_or(0);
         // A limit equal to the number of jobs is no limit.
         let max_parallel = if usize::from(max_parallel) >= expanded.len() { 0 } else { max_parallel };
@@ -293,7 +294,11 @@ impl<'a> RunBuilder<'a> {
 }
 
 /// Whether a job runs after these earlier jobs. Without a condition, it runs if they succeeded.
-pub(super) fn condition_holds(job: &Job, before: &Before<'_>, contexts: &Object) -> Result<bool, Diagnostic> {
+pub(super) fn condition_holds(
+    job: &Job,
+    before: &UpstreamJobs<'_>,
+    contexts: &Object,
+) -> Result<bool, Diagnostic> {
     match &job.condition {
         Some(condition) => job_runs(condition, before, contexts),
         None => before.status(Status::Success, &[]).map_err(|why| job.id.at.invalid(why)),
@@ -307,7 +312,7 @@ pub(super) fn too_large_error(path: &str, bytes: usize) -> String {
 
 /// The name written in the file, or the id if the name is an expression or missing.
 fn display_name(job: &Job) -> String {
-    let name = job.name.as_ref().and_then(|name| name.value.known());
+    let name = job.name.as_ref().and_then(|name| name.value.literal());
     name.unwrap_or(&job.id.value).clone()
 }
 

@@ -10,17 +10,17 @@ mod triggers;
 mod values;
 
 use domain::{
-    Concurrency, Event, EventKind, GroupSpec, JobSpec, NewRun, RunId, SpecBytes, Undecided, limits,
+    Concurrency, Event, EventKind, GroupSpec, JobSpec, NewRun, RunId, SpecBytes, UndecidedSpec, limits,
 };
 
-pub use decide::{Asked, decide};
+pub use decide::{DecisionInput, decide};
 pub use inputs::with_inputs;
 pub use triggers::triggers;
 
 use crate::compile::lint_with_warnings;
-use crate::contexts::{self, Facts};
+use crate::contexts::{self, RunFacts};
 use crate::diagnostic::truncate;
-use crate::events::{TriggerEvent, held_back as held_back_by};
+use crate::events::{TriggerEvent, skip_reason as held_back_by};
 use crate::expression::{NoEnvironment, Object, Value};
 use crate::file_cache::{FileCache, FileTracker};
 use crate::model::{Dynamic, Files, Queue, Workflow};
@@ -42,7 +42,7 @@ pub enum Spec<'a> {
     Job(&'a JobSpec),
     Group(&'a GroupSpec),
     /// A job that is decided later.
-    Undecided(&'a Undecided),
+    Undecided(&'a UndecidedSpec),
 }
 
 /// Provides run ids and encoding, so that this crate stays pure.
@@ -58,7 +58,7 @@ pub trait Mint {
 
 /// An event, with access to its repository's files and changed paths.
 #[derive(Clone, Copy)]
-pub struct Occasion<'a> {
+pub struct ExpansionInput<'a> {
     /// Includes the commit.
     pub event: &'a Event,
     /// Runs only the workflow with this path or file name, because it was requested by name. If empty, all
@@ -66,7 +66,7 @@ pub struct Occasion<'a> {
     pub only_path: &'a str,
     /// `run_number` is the number of the first run, and further runs count up from there. 0 if it is not
     /// known.
-    pub facts: &'a Facts,
+    pub facts: &'a RunFacts,
     /// The repository's files at the commit of the workflows.
     pub files: &'a dyn Files,
     /// The paths that changed. None if they are not known, and then path filters match. Called only if a
@@ -80,7 +80,7 @@ pub struct Occasion<'a> {
 ///
 /// With `only_path`, there is always a run, except for `workflow_run` events. It has failed if the workflow
 /// does not exist or does not accept the event.
-pub fn expand(files: &[(String, Vec<u8>)], input: &Occasion<'_>, mint: &mut dyn Mint) -> Vec<NewRun> {
+pub fn expand(files: &[(String, Vec<u8>)], input: &ExpansionInput<'_>, mint: &mut dyn Mint) -> Vec<NewRun> {
     let only = input.only_path;
     let (cache, payload) = (FileCache::new(input.files), contexts::payload(input.event));
     if only.is_empty() {
@@ -90,7 +90,7 @@ pub fn expand(files: &[(String, Vec<u8>)], input: &Occasion<'_>, mint: &mut dyn 
         }
         return runs;
     }
-    let Some((path, bytes)) = files.iter().find(|(path, _)| is_at(path, only)) else {
+    let Some((path, bytes)) = files.iter().find(|(path, _)| matches_workflow_path(path, only)) else {
         let paths: Vec<_> = files.iter().map(|(path, _)| path.as_str()).collect();
         let there = if paths.is_empty() { "none".to_owned() } else { paths.join(", ") };
         let why = format!("there is no workflow {only} at this commit. Available: {there}");
@@ -108,13 +108,18 @@ pub fn expand(files: &[(String, Vec<u8>)], input: &Occasion<'_>, mint: &mut dyn 
 
 /// Why a run of a valid workflow would be too large, if that shows without an event.
 #[must_use]
-pub fn too_large((path, bytes): (&str, &[u8]), files: &dyn Files, mint: &dyn Mint) -> Option<String> {
+pub fn size_problem((path, bytes): (&str, &[u8]), files: &dyn Files, mint: &dyn Mint) -> Option<String> {
     let cache = FileCache::new(files);
     let files = FileTracker::new(&cache);
     let workflow = lint_with_warnings(bytes, None, &files).0.ok()?;
-    let (event, facts) = (Event::of(EventKind::Push), Facts::default());
-    let input =
-        Occasion { event: &event, only_path: "", facts: &facts, files: &crate::NoFiles, changed: &|| None };
+    let (event, facts) = (Event::new(EventKind::Push), RunFacts::default());
+    let input = ExpansionInput {
+        event: &event,
+        only_path: "",
+        facts: &facts,
+        files: &crate::NoFiles,
+        changed: &|| None,
+    };
     let run = new_run(
         RunId(0),
         1,
@@ -129,13 +134,13 @@ pub fn too_large((path, bytes): (&str, &[u8]), files: &dyn Files, mint: &dyn Min
 
 /// Why an event does not start a valid workflow. None if it does.
 #[must_use]
-pub fn held_back(workflow: &Workflow, input: &Occasion<'_>) -> Option<String> {
+pub fn skip_reason(workflow: &Workflow, input: &ExpansionInput<'_>) -> Option<String> {
     match_triggers(workflow, input, &contexts::payload(input.event)).unwrap_or_else(Some)
 }
 
 /// Whether `wanted` names the workflow at `path`: by the whole path or by the file name.
 #[must_use]
-pub fn is_at(path: &str, wanted: &str) -> bool {
+pub fn matches_workflow_path(path: &str, wanted: &str) -> bool {
     path == wanted || path.rsplit_once('/').is_some_and(|(_, name)| name == wanted)
 }
 
@@ -144,7 +149,7 @@ fn expand_file(
     bytes: &[u8],
     cache: &FileCache<'_>,
     before: usize,
-    input: &Occasion<'_>,
+    input: &ExpansionInput<'_>,
     payload: &Value,
     mint: &mut dyn Mint,
 ) -> Result<NewRun, String> {
@@ -217,17 +222,17 @@ fn workflow_name(workflow: &Workflow, path: &str) -> String {
 /// Why an event does not start a workflow. None if it does.
 fn match_triggers(
     workflow: &Workflow,
-    input: &Occasion<'_>,
+    input: &ExpansionInput<'_>,
     payload: &Value,
 ) -> Result<Option<String>, String> {
     let event = input.event;
-    let action = contexts::of(payload, &["action"]);
+    let action = contexts::text_at(payload, &["action"]);
     let git_ref = match event.kind {
         EventKind::PullRequest | EventKind::PullRequestTarget => event.base_ref.clone(),
-        EventKind::MergeGroup => contexts::of(payload, &["merge_group", "base_ref"]),
+        EventKind::MergeGroup => contexts::text_at(payload, &["merge_group", "base_ref"]),
         // Branch filters apply to the branch of the followed run.
         EventKind::WorkflowRun => {
-            format!("refs/heads/{}", contexts::of(payload, &["workflow_run", "head_branch"]))
+            format!("refs/heads/{}", contexts::text_at(payload, &["workflow_run", "head_branch"]))
         }
         _ => event.git_ref.clone(),
     };
@@ -264,7 +269,7 @@ fn reports_all_errors(kind: EventKind) -> bool {
 }
 
 /// Whether a workflow with errors still seems to listen for this event.
-fn has_matching_trigger(bytes: &[u8], input: &Occasion<'_>, payload: &Value) -> bool {
+fn has_matching_trigger(bytes: &[u8], input: &ExpansionInput<'_>, payload: &Value) -> bool {
     let (read, _) = crate::read::read_all(bytes);
     read.is_some_and(|(workflow, _)| matches!(match_triggers(&workflow, input, payload), Ok(None)))
 }
@@ -281,13 +286,13 @@ fn new_run(
     id: RunId,
     run_number: u64,
     file: ParsedFile<'_>,
-    input: &Occasion<'_>,
+    input: &ExpansionInput<'_>,
     payload: &Value,
     mint: &dyn Mint,
 ) -> Result<NewRun, String> {
     let ParsedFile { path, bytes, workflow, files } = file;
     let name = workflow_name(workflow, path);
-    let facts = Facts {
+    let facts = RunFacts {
         workflow: name.clone(),
         run_id: mint.github_run_id(id),
         run_number,
@@ -388,12 +393,12 @@ pub(crate) fn evaluate_dynamic(
 }
 
 /// Evaluates a secret that is passed to a called workflow. `contexts` are the caller's.
-pub fn secret(text: &str, contexts: &Object) -> Result<Value, String> {
+pub fn evaluate_secret(text: &str, contexts: &Object) -> Result<Value, String> {
     evaluate_in_scope(text, crate::schema::JOB_SECRETS, contexts)
 }
 
 /// Evaluates an output of a called workflow. `contexts` has `jobs`.
-pub fn output(text: &str, contexts: &Object) -> Result<Value, String> {
+pub fn evaluate_output(text: &str, contexts: &Object) -> Result<Value, String> {
     evaluate_in_scope(text, crate::schema::WORKFLOW_OUTPUT, contexts)
 }
 
@@ -403,7 +408,7 @@ fn evaluate_in_scope(
     contexts: &Object,
 ) -> Result<Value, String> {
     let mut diags = crate::diagnostic_list::Diagnostics::default();
-    let template = crate::schema::read_text(text, crate::diagnostic::At::START, scope, &mut diags);
+    let template = crate::schema::read_text(text, crate::diagnostic::Position::START, scope, &mut diags);
     if let Some(first) = diags.into_errors().first() {
         return Err(first.message.clone());
     }

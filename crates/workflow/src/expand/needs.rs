@@ -38,7 +38,7 @@ pub(super) fn depends_on_needs(job: &Job) -> bool {
         }
         Work::Call(call) => {
             call.with.iter().for_each(|with| visit_expressions(with, &mut look));
-            if let Secrets::Given(given) = &call.secrets {
+            if let Secrets::Explicit(given) = &call.secrets {
                 visit_expressions(given, &mut look);
             }
         }

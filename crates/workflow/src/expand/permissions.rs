@@ -18,8 +18,9 @@ pub(super) fn effective_levels(
     let Some(own) = job.permissions.as_ref().or(workflow.permissions.as_ref()) else {
         return of_caller.cloned();
     };
-    let limited = Permissions::limited();
-    let max = |name: &str| match of_caller.map(|levels| crate::contexts::of(levels, &[name])).as_deref() {
+    let limited = Permissions::restricted_default();
+    let max = |name: &str| match of_caller.map(|levels| crate::contexts::text_at(levels, &[name])).as_deref()
+    {
         None if is_called => limited.level(name),
         None | Some("write") => Level::Write,
         Some("read") => Level::Read,

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::{
-    ANY_WORKFLOW, DispatchInput, EventKind, Follow, Schedule, Timestamp, Triggers, WorkflowSummary,
+    ANY_WORKFLOW, DispatchInput, EventKind, Schedule, Timestamp, Triggers, WorkflowRunTrigger,
+    WorkflowSummary,
 };
 
 use crate::budget::{Budget, size_of_texts};
@@ -20,7 +21,7 @@ const TEXT_BUDGET: Budget = Budget::mebibytes(16);
 
 /// The event of a trigger, once for each activity type that starts the workflow. The type is empty if any does.
 fn subscribed_events(trigger: &Trigger) -> Vec<((&'static str, String), EventKind)> {
-    let Some(kind) = EventKind::named(&trigger.event.value) else { return Vec::new() };
+    let Some(kind) = EventKind::from_name(&trigger.event.value) else { return Vec::new() };
     let known = activity_types(kind.as_str());
     // An invalid file may contain anything, and all of this is replicated.
     let asked = trigger.types.iter().map(|one| one.value.as_str()).filter(|one| known.contains(one));
@@ -100,7 +101,7 @@ pub fn triggers(files: &[(String, Vec<u8>)], git_ref: &str) -> Triggers {
                 budget.add(size_of_texts(trigger.workflows.iter().map(|name| &name.value)));
                 let all = trigger.types.is_empty();
                 let (requested, completed) = (all || has("requested"), all || has("completed"));
-                follows.push(Follow { path: path.clone(), workflows, requested, completed });
+                follows.push(WorkflowRunTrigger { path: path.clone(), workflows, requested, completed });
             }
         }
     }

@@ -94,7 +94,7 @@ impl Expression {
     pub fn has_status_function(&self) -> bool {
         let mut asks = false;
         self.visit(&mut |seen| {
-            asks |= matches!(seen, Visit::Call(name) if super::Status::named(name).is_some());
+            asks |= matches!(seen, Visit::Call(name) if super::Status::from_name(name).is_some());
         });
         asks
     }

@@ -29,7 +29,7 @@ pub struct Error {
     pub message: String,
     /// The position in the expression, in UTF-16 units from 1, and the whole expression. None if the error
     /// has no position.
-    pub found: Option<(usize, String)>,
+    pub location: Option<(usize, String)>,
     /// The unknown name, if that is the error.
     pub unknown: Option<UnknownName>,
 }
@@ -39,11 +39,11 @@ impl Error {
     pub(crate) fn at(kind: Kind, message: String, text: &str, byte: usize) -> Self {
         let before = text.get(..byte).unwrap_or(text);
         let found = Some((before.encode_utf16().count() + 1, text.to_owned()));
-        Self { kind, message, found, unknown: None }
+        Self { kind, message, location: found, unknown: None }
     }
 
     pub(crate) fn without_position(kind: Kind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), found: None, unknown: None }
+        Self { kind, message: message.into(), location: None, unknown: None }
     }
 
     pub(crate) fn evaluation(message: impl Into<String>) -> Self {
@@ -54,7 +54,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)?;
-        match &self.found {
+        match &self.location {
             Some((position, text)) => {
                 write!(f, ". Located at position {position} within expression: {text}")
             }

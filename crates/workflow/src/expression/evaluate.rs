@@ -174,7 +174,7 @@ impl Evaluator<'_> {
     /// The memory of the arguments is released once the function has returned.
     fn call(&mut self, name: &str, arguments: &[Node]) -> Result<Value, Error> {
         let before = self.memory.used;
-        let value = match (Status::named(name), name) {
+        let value = match (Status::from_name(name), name) {
             (Some(status), _) => {
                 let subject = self.evaluate_all(arguments)?;
                 Value::Boolean(self.environment.status(status, &subject).map_err(Error::evaluation)?)

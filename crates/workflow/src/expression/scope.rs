@@ -69,7 +69,7 @@ pub enum Status {
 impl Status {
     /// Finds a status function by its name, without case.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "success" => Some(Self::Success),
             "failure" => Some(Self::Failure),

@@ -1,11 +1,11 @@
 //! Reads `action.yml`. Rules: GitHub, "Metadata syntax"; actions/runner `ActionManifestManager.cs`.
 
-use domain::{Hook, Runtime, Variables};
+use domain::{ActionHook, Runtime, Variables};
 
 use super::fields::{Entry, entries, get, literal_text};
 use super::step::{self, Step, steps};
 use crate::compile::variables;
-use crate::diagnostic::{At, excerpt};
+use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::Expression;
 use crate::schema;
@@ -31,7 +31,7 @@ pub enum Runs {
         outputs: Variables,
     },
     /// A JavaScript or a Docker container action. The fields are those of [`domain::Program`].
-    Program { runtime: Runtime, pre: Hook, main: String, post: Hook },
+    Program { runtime: Runtime, pre: ActionHook, main: String, post: ActionHook },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl ActionFile {
     /// A directory that has a Dockerfile and no `action.yml`.
     pub(crate) fn from_dockerfile(name: &str) -> Self {
         let runtime = Runtime::Container { image: name.to_owned(), args: None, env: Vec::new() };
-        let (pre, main, post) = (Hook::default(), String::new(), Hook::default());
+        let (pre, main, post) = (ActionHook::default(), String::new(), ActionHook::default());
         Self { inputs: Vec::new(), runs: Runs::Program { runtime, pre, main, post } }
     }
 }
@@ -89,7 +89,7 @@ pub(crate) fn parse_action(bytes: &[u8]) -> (Option<(ActionFile, Template)>, Dia
 }
 
 /// The value of `runs.using`, which decides what else the file may have.
-fn find_runtime(node: &Node) -> (String, At) {
+fn find_runtime(node: &Node) -> (String, Position) {
     let under = |node: &Node, name: &str| match &node.value {
         Value::Map(entries) => {
             entries.iter().find(|(key, _)| key.text == name).map(|(_, value)| value.clone())
@@ -130,8 +130,9 @@ fn parse_container_runs(runs: &Template, diags: &mut Diagnostics) -> Runs {
     Runs::Program { runtime, pre, main: text_or_empty(runs, "entrypoint"), post }
 }
 
-fn hook(runs: &Template, program: &str, condition: &str, diags: &mut Diagnostics) -> Hook {
-    let hook = Hook { program: text_or_empty(runs, program), condition: text_or_empty(runs, condition) };
+fn hook(runs: &Template, program: &str, condition: &str, diags: &mut Diagnostics) -> ActionHook {
+    let hook =
+        ActionHook { program: text_or_empty(runs, program), condition: text_or_empty(runs, condition) };
     if let Some(node) = get(runs, condition)
         && let Err(error) = Expression::parse(hook.condition.trim(), &schema::ACTION_CONDITION)
     {

@@ -22,8 +22,8 @@ pub trait Files {
     /// with `./`. None if there is no such file or it is too large.
     fn file(&self, uses: &str) -> Option<Vec<u8>>;
     /// Finds the commit that a ref of another repository names.
-    fn pin(&self, _: &Remote) -> Pinned {
-        Pinned::Unknown
+    fn pin(&self, _: &Remote) -> PinResult {
+        PinResult::Unknown
     }
     /// Reads a file of another repository at the commit that [`Self::pin`] found. None as for [`Self::file`].
     fn remote_file(&self, _: &ActionSource, _path: &str) -> Option<Vec<u8>> {
@@ -37,7 +37,7 @@ pub trait Files {
 
 /// The result of a search for an action of another repository.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Pinned {
+pub enum PinResult {
     /// Other repositories cannot be asked here, for example while a file is only checked.
     Unknown,
     /// The action cannot be used, for this reason.
@@ -115,7 +115,7 @@ impl CallChecker<'_> {
                 diags.invalid(at, format!("more than {MAX_FILES} different workflows are called"));
                 return;
             }
-            if Remote::parse(&uses).is_some_and(|remote| self.files.pin(&remote) == Pinned::Unknown) {
+            if Remote::parse(&uses).is_some_and(|remote| self.files.pin(&remote) == PinResult::Unknown) {
                 continue;
             }
             let Some(read) = self.files.workflow(&uses) else {
@@ -158,7 +158,7 @@ fn check(call: &Call, called: &Workflow, diags: &mut Diagnostics) {
         // Every secret is passed, so there is nothing to compare.
         Secrets::Inherit => return,
         Secrets::Nothing => Vec::new(),
-        Secrets::Given(provided) => entries(provided).collect(),
+        Secrets::Explicit(provided) => entries(provided).collect(),
     };
     check_arguments(&secrets, &provided, "Secret", "secret", call, diags);
 }

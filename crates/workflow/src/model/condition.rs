@@ -1,7 +1,7 @@
 //! Reads `if` of a job or a step. Rules: GitHub, "Using conditions"; actions/languageservices
 //! `workflow-parser/src/model/converter/if-condition.ts`.
 
-use crate::diagnostic::At;
+use crate::diagnostic::Position;
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Expression, Scope};
 use crate::schema::message_with_hint;
@@ -10,7 +10,7 @@ use crate::template::{Content, Template};
 #[derive(Debug, Clone, PartialEq)]
 pub struct Condition {
     /// Where the condition is in the file, or the start of the file if there is none.
-    pub at: At,
+    pub at: Position,
     /// Always contains a status function. If the file has none, the condition is wrapped in `success() && (
     /// )`.
     pub expression: Expression,
@@ -21,7 +21,7 @@ pub struct Condition {
 /// The default condition, `success()`.
 pub(super) fn default_condition(scope: &Scope) -> Option<Condition> {
     let expression = Expression::parse(SUCCESS, scope).ok()?;
-    Some(Condition { at: At::START, expression, written: SUCCESS.to_owned() })
+    Some(Condition { at: Position::START, expression, written: SUCCESS.to_owned() })
 }
 
 const SUCCESS: &str = "success()";

@@ -1,14 +1,14 @@
 //! Helpers that take parts of the model out of a [`Template`]. They skip invalid values, which the schema has
 //! already reported.
 
-use crate::diagnostic::At;
+use crate::diagnostic::Position;
 use crate::expression::Expression;
 use crate::template::{Content, Template};
 
 /// A value with its place in the file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Located<T> {
-    pub at: At,
+    pub at: Position,
     pub value: T,
 }
 
@@ -22,7 +22,7 @@ pub enum Dynamic<T> {
 impl<T> Dynamic<T> {
     /// The value, if it is not an expression.
     #[must_use]
-    pub fn known(&self) -> Option<&T> {
+    pub fn literal(&self) -> Option<&T> {
         match self {
             Self::Literal(value) => Some(value),
             Self::Computed(_) => None,
@@ -33,7 +33,7 @@ impl<T> Dynamic<T> {
 /// A map entry whose key is plain text.
 pub(super) struct Entry<'a> {
     pub key: &'a str,
-    pub at: At,
+    pub at: Position,
     pub value: &'a Template,
 }
 

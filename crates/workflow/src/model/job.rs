@@ -11,7 +11,7 @@ use super::runs_on::{RunsOn, runs_on};
 use super::step::{Step, steps};
 use super::strategy::{Strategy, strategy};
 use super::workflow::{Defaults, cache_mode, defaults};
-use crate::diagnostic::At;
+use crate::diagnostic::Position;
 use crate::diagnostic_list::Diagnostics;
 use crate::schema::{JOB_CONDITION, STEP_CONDITION};
 use crate::template::{Content, ExtensionYaml, Template};
@@ -21,7 +21,7 @@ pub struct Job {
     /// The job's key in the file.
     pub id: Located<String>,
     /// Where the job's value begins, after its key.
-    pub at: At,
+    pub at: Position,
     /// The display name. If it is missing, the id is shown.
     pub name: Option<Located<Dynamic<String>>>,
     /// The jobs that must end first.
@@ -83,7 +83,7 @@ pub enum Secrets {
     Nothing,
     /// All secrets of the caller.
     Inherit,
-    Given(Template),
+    Explicit(Template),
 }
 
 pub(super) fn job(entry: &Entry<'_>, ids: &mut IdRegistry, diags: &mut Diagnostics) -> Job {
@@ -141,6 +141,6 @@ fn secrets(template: Option<&Template>) -> Secrets {
     match template {
         None => Secrets::Nothing,
         Some(node) if node.text().as_deref() == Some("inherit") => Secrets::Inherit,
-        Some(node) => Secrets::Given(node.clone()),
+        Some(node) => Secrets::Explicit(node.clone()),
     }
 }

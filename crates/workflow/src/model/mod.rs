@@ -25,7 +25,7 @@ mod workflow;
 pub(crate) use action::parse_action;
 pub use action::{ActionFile, ActionInput, Runs};
 pub(crate) use call::check_and_record_calls;
-pub use call::{Files, Pinned, check_calls};
+pub use call::{Files, PinResult, check_calls};
 pub(crate) use concurrency::QUEUE_AND_CANCEL_CONFLICT;
 pub use concurrency::{Concurrency, Queue};
 pub use condition::Condition;

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 
 use super::job::Job;
-use crate::diagnostic::{At, excerpt};
+use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 
 /// Job names shown in a message. Limits the cost of many wrong names in a workflow with many jobs.
 const MAX_SHOWN: usize = 10;
 
-pub(super) fn check(jobs: &[Job], at: At, diags: &mut Diagnostics) {
+pub(super) fn check(jobs: &[Job], at: Position, diags: &mut Diagnostics) {
     let places: HashMap<&str, usize> =
         jobs.iter().enumerate().map(|(at, job)| (job.id.value.as_str(), at)).collect();
     if jobs.iter().all(|job| !job.needs.is_empty()) {

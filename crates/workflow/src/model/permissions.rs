@@ -71,7 +71,7 @@ impl Permissions {
 
     /// GitHub's default if neither the file nor the repository says otherwise: reading sources and packages.
     #[must_use]
-    pub fn limited() -> Self {
+    pub fn restricted_default() -> Self {
         Self::Each([("contents".to_owned(), Level::Read), ("packages".to_owned(), Level::Read)].into())
     }
 

@@ -5,14 +5,14 @@ use super::fields::{
     Dynamic, Located, boolean, entries, get, keys, literal_list, literal_text, number, text,
 };
 use super::identifier::IdRegistry;
-use crate::diagnostic::{At, excerpt};
+use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::Scope;
 use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Step {
-    pub at: At,
+    pub at: Position,
     /// Begins with `__` if it was generated because the file gives none.
     pub id: String,
     /// The display name.

@@ -9,13 +9,13 @@ use super::job::{Job, job};
 use super::needs;
 use super::permissions::{Permissions, permissions};
 use super::trigger::{Trigger, triggers};
-use crate::diagnostic::At;
+use crate::diagnostic::Position;
 use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Workflow {
-    pub at: At,
+    pub at: Position,
     pub name: Option<Located<String>>,
     pub run_name: Option<Located<Dynamic<String>>>,
     /// The events that start the workflow.
@@ -30,7 +30,7 @@ pub struct Workflow {
     pub concurrency: Option<Concurrency>,
     /// In file order.
     pub jobs: Vec<Job>,
-    pub jobs_at: At,
+    pub jobs_at: Position,
     /// All keys in the file.
     pub keys: Vec<Located<String>>,
 }
@@ -70,7 +70,7 @@ pub(crate) fn workflow(template: &Template, diags: &mut Diagnostics) -> Workflow
 
 pub(super) fn cache_mode(template: &Template) -> Option<Located<CacheMode>> {
     let Located { at, value } = literal_text(template)?;
-    Some(Located { at, value: CacheMode::named(&value)? })
+    Some(Located { at, value: CacheMode::from_name(&value)? })
 }
 
 pub(super) fn defaults(template: Option<&Template>) -> Defaults {

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use super::job::EXTENSION;
 use super::scalar;
 use super::{ANY, Definition, Mapping, ValueType};
-use crate::diagnostic::{At, closest_match};
+use crate::diagnostic::{Position, closest_match};
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Scope, fold_case};
 use crate::template::{Content, ExtensionYaml, Template};
@@ -81,7 +81,7 @@ impl Reader<'_> {
     /// Reads a map that has several possible definitions. Its keys decide which one applies.
     fn map(
         &mut self,
-        at: At,
+        at: Position,
         entries: &[&(Key, Node)],
         mut maps: Vec<&'static Mapping>,
         scope: Scope,
@@ -132,7 +132,7 @@ impl Reader<'_> {
         Template { at, content: Content::Map(read) }
     }
 
-    fn check_required(&mut self, at: At, map: &Mapping, seen: &HashSet<String>) {
+    fn check_required(&mut self, at: Position, map: &Mapping, seen: &HashSet<String>) {
         for property in map.properties.iter().filter(|property| property.required) {
             if !seen.contains(&fold_case(property.name)) {
                 self.diags.invalid(at, format!("Required property is missing: {}", property.name));
@@ -140,7 +140,7 @@ impl Reader<'_> {
         }
     }
 
-    fn unknown_key(&mut self, at: At, text: &str, maps: &[&Mapping]) {
+    fn unknown_key(&mut self, at: Position, text: &str, maps: &[&Mapping]) {
         let mut known: Vec<_> =
             maps.iter().flat_map(|map| map.properties).map(|property| property.name).collect();
         known.sort_unstable();
@@ -152,7 +152,7 @@ impl Reader<'_> {
 
     /// Reports a map whose keys fit several definitions, and lists the keys that would decide. The newest
     /// keys are left out, as GitHub does.
-    fn report_ambiguous_map(&mut self, at: At, maps: &[&Mapping]) {
+    fn report_ambiguous_map(&mut self, at: Position, maps: &[&Mapping]) {
         let is_once = |name: &str| maps.iter().filter(|map| map.property(name).is_some()).count() == 1;
         let mut telling: Vec<_> = maps
             .iter()

@@ -2,7 +2,7 @@
 //! actions/languageservices `workflow-parser/src/templates/template-reader.ts`.
 
 use super::{Definition, ValueType};
-use crate::diagnostic::{At, closest_match};
+use crate::diagnostic::{Position, closest_match};
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Error, Expression, MAX_LENGTH, Scope, UnknownName};
 use crate::template::{Content, Template};
@@ -17,7 +17,7 @@ pub(super) fn excerpt(text: &str) -> String {
 }
 
 /// Converts a scalar to its type. Text may contain expressions.
-pub(super) fn read(scalar: &Scalar, at: At, scope: Scope, diags: &mut Diagnostics) -> Template {
+pub(super) fn read(scalar: &Scalar, at: Position, scope: Scope, diags: &mut Diagnostics) -> Template {
     let content = match scalar.plain {
         ScalarType::Null => Content::Null,
         ScalarType::Boolean(value) => Content::Boolean(value),
@@ -28,7 +28,7 @@ pub(super) fn read(scalar: &Scalar, at: At, scope: Scope, diags: &mut Diagnostic
 }
 
 /// Parses the expressions in a text. If one is invalid, reports it and keeps the text as it is.
-pub(crate) fn read_text(text: &str, at: At, scope: Scope, diags: &mut Diagnostics) -> Template {
+pub(crate) fn read_text(text: &str, at: Position, scope: Scope, diags: &mut Diagnostics) -> Template {
     let as_it_is = || Template { at, content: Content::Text(text.to_owned()) };
     if !text.contains(OPEN) {
         return as_it_is();

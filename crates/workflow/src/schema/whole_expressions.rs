@@ -3,14 +3,14 @@
 
 use super::job::STRATEGY;
 use super::{Definition, Mapping, ValueType};
-use crate::diagnostic::{At, excerpt};
+use crate::diagnostic::{Position, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::template::{Content, Template};
 
 /// An expression that the model cannot hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WholeExpression {
-    pub at: At,
+    pub at: Position,
     /// The key whose value contains the expression.
     pub parent_key: String,
     /// True if the expression is only a key of that value.

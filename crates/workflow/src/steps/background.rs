@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use domain::Outcome;
 
-use super::Course;
-use super::order::{Mode, Next};
+use super::StepSequencer;
+use super::order::{Mode, NextAction};
 use super::order_result::StepExit;
-use super::report::Note;
+use super::report::StepNotice;
 use super::sequencer::ActiveOrder;
 
 /// By the index of the step.
@@ -20,7 +20,7 @@ pub(super) struct BackgroundSteps {
     failures: BTreeMap<u16, (Outcome, String)>,
 }
 
-impl Course {
+impl StepSequencer {
     /// The current step has started in the background.
     pub(super) fn detach(&mut self, open: ActiveOrder) {
         self.background.detached.insert(open.order.step, open);
@@ -28,7 +28,7 @@ impl Course {
     }
 
     /// The order that joins the next of these steps. Ends the current step if none is left.
-    pub(super) fn wait(&mut self, steps: &[u16], cancel: bool, may_fail: bool) -> Option<Next> {
+    pub(super) fn wait(&mut self, steps: &[u16], cancel: bool, may_fail: bool) -> Option<NextAction> {
         self.begin(self.index());
         if let Some(open) = steps.iter().find_map(|step| self.background.detached.remove(step)) {
             return Some(self.join(open, cancel));
@@ -41,7 +41,7 @@ impl Course {
 
     /// After the job's last step. When nothing is left to join, any failure counts for the job, even if the step
     /// that waited for it was allowed to fail.
-    pub(super) fn join_remaining(&mut self) -> Option<Next> {
+    pub(super) fn join_remaining(&mut self) -> Option<NextAction> {
         if let Some((_, open)) = self.background.detached.pop_first() {
             return Some(self.join(open, false));
         }
@@ -51,11 +51,11 @@ impl Course {
         None
     }
 
-    fn join(&mut self, mut open: ActiveOrder, cancel: bool) -> Next {
+    fn join(&mut self, mut open: ActiveOrder, cancel: bool) -> NextAction {
         self.count += 1;
         open.order.mode = Mode::Join { detached: open.order.number, cancel };
         (open.order.number, open.order.stopping) = (self.count, self.stopped.is_some());
-        Next::Order(self.active.insert(open).order.clone())
+        NextAction::Order(self.active.insert(open).order.clone())
     }
 
     /// `is_cancelled` says that a step has ended this one on purpose.
@@ -70,7 +70,7 @@ impl Course {
     ) {
         let StepExit { exit_code, signal, outcome } = exit;
         let conclusion = self.levels[0].record(step.into(), outcome, may_fail, outputs);
-        self.notes.push(Note::Finished { step, exit_code, signal, outcome });
+        self.notes.push(StepNotice::Finished { step, exit_code, signal, outcome });
         let is_meant = is_cancelled && conclusion == Outcome::Cancelled;
         if !matches!(conclusion, Outcome::Succeeded | Outcome::Skipped) && !is_meant {
             self.background.failures.insert(step, (conclusion, reason));

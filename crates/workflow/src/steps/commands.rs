@@ -1,7 +1,7 @@
 //! Parses workflow commands in the output of a step. Rules: GitHub, "Workflow commands for GitHub Actions";
 //! actions/runner `src/Runner.Common/ActionCommand.cs` and `src/Runner.Worker/ActionCommandManager.cs`.
 
-use domain::{Annotation, Level};
+use domain::{Annotation, AnnotationLevel};
 
 /// In characters. `MAX_NAME_CHARS` is for the title and the file.
 pub(super) const MAX_MESSAGE_CHARS: usize = 4096;
@@ -104,9 +104,9 @@ pub fn parse(line: &str) -> Option<Command> {
         }))
     };
     match name.to_ascii_lowercase().as_str() {
-        "error" => annotate(Level::Error),
-        "warning" => annotate(Level::Warning),
-        "notice" => annotate(Level::Notice),
+        "error" => annotate(AnnotationLevel::Error),
+        "warning" => annotate(AnnotationLevel::Warning),
+        "notice" => annotate(AnnotationLevel::Notice),
         "debug" => Some(Command::Debug),
         "add-mask" => Some(Command::Mask(data)),
         "stop-commands" => Some(Command::Stop(data)),
@@ -157,7 +157,7 @@ mod tests {
     fn commands_are_read_as_github_does() {
         let found = parse("  ::error file=a%2Cb.rs,line=3,col=7,title=T%3A::one%0Atwo %25 %250A");
         let wanted = Annotation {
-            level: Level::Error,
+            level: AnnotationLevel::Error,
             message: "one\ntwo % %0A".to_owned(),
             title: "T:".to_owned(),
             file: "a,b.rs".to_owned(),

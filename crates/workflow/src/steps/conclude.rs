@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::{Annotation, Outcome};
 
-use super::Course;
-use super::report::End;
+use super::StepSequencer;
+use super::report::JobResult;
 use crate::expression::Environment;
 
 /// In bytes, for the URL of an environment.
@@ -14,8 +14,8 @@ const MAX_URL_BYTES: usize = 2048;
 /// occur in too many values.
 const MIN_SECRET_BYTES: usize = 4;
 
-impl Course {
-    pub(super) fn conclude(&mut self, files: &dyn Environment) -> End {
+impl StepSequencer {
+    pub(super) fn conclude(&mut self, files: &dyn Environment) -> JobResult {
         let spec = Arc::clone(&self.input.spec);
         let (mut outcome, mut reason) =
             self.first_failure.clone().unwrap_or((Outcome::Succeeded, String::new()));
@@ -41,13 +41,13 @@ impl Course {
             } else if bytes > domain::limits::MAX_OUTPUT_BYTES {
                 let why = format!("outputs: more than {} bytes in total", domain::limits::MAX_OUTPUT_BYTES);
                 self.log_message(last, &why);
-                return End { outcome: Outcome::Failed, reason: why, outputs: Vec::new() };
+                return JobResult { outcome: Outcome::Failed, reason: why, outputs: Vec::new() };
             } else {
                 passed_on.push((name, value));
             }
         }
         self.annotate_environment_url(last, files);
-        End { outcome, reason, outputs: passed_on }
+        JobResult { outcome, reason, outputs: passed_on }
     }
 
     /// Adds an annotation with the URL of the job's environment.
@@ -63,7 +63,7 @@ impl Course {
                 &format!("environment.url is not shown: it is longer than {MAX_URL_BYTES} bytes"),
             ),
             Ok(url) => self.annotations.add_unchecked(Annotation {
-                level: domain::Level::Notice,
+                level: domain::AnnotationLevel::Notice,
                 title: "Environment".to_owned(),
                 message: url,
                 file: String::new(),

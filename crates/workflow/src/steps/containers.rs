@@ -2,13 +2,13 @@
 
 use domain::{Container, Service};
 
-use super::Course;
+use super::StepSequencer;
 use crate::budget::{Budget, size_of_texts, size_of_variables};
 
 /// Limits the total size of a job's evaluated services.
 const SERVICES_BUDGET: Budget = Budget::mebibytes(8);
 
-impl Course {
+impl StepSequencer {
     /// Evaluates the expressions of one of the job's containers.
     pub fn container(&self, container: &Container) -> Result<Container, String> {
         let e = self.pre_job_evaluator();

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use domain::{ActionSource, Variables};
 
-use super::Course;
+use super::StepSequencer;
 use super::evaluate::{Evaluator, to_object};
 use super::frame::{self, CompositeAction, StepFrame};
 use crate::expression::{Environment, Object, Value};
 
-impl Course {
+impl StepSequencer {
     /// The environment of the current step, without the step's own `env`.
     pub(super) fn inherited_env(&self) -> Variables {
         [self.env.clone(), self.enclosing_actions_env()].concat()
@@ -24,7 +24,7 @@ impl Course {
     /// Later ones win.
     /// `called` is the name of the step.
     pub(super) fn with_runner_env(&self, env: Variables, called: &str) -> Variables {
-        let mut env = [env, self.input.facts.clone()].concat();
+        let mut env = [env, self.input.fixed_env.clone()].concat();
         if self.input.spec.expressions {
             env.insert(0, ("CI".to_owned(), "true".to_owned()));
             env.push(("GITHUB_ACTION".to_owned(), called.to_owned()));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use domain::{StepSpec, Variables};
 
 use crate::budget::{Budget, size_of_texts, size_of_variables};
-use crate::diagnostic::{At, truncate};
+use crate::diagnostic::{Position, truncate};
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Environment, Expression, Function, NoEnvironment, Object, Scope, Value};
 use crate::graph;
@@ -67,7 +67,7 @@ impl Evaluator<'_> {
             return Ok(Value::text(text));
         }
         let mut diags = Diagnostics::default();
-        let template = schema::read_text(text, At::START, TEXT, &mut diags);
+        let template = schema::read_text(text, Position::START, TEXT, &mut diags);
         if let Some(first) = diags.into_errors().first() {
             return Err(self.field_error(field, &first.message));
         }
@@ -154,7 +154,7 @@ impl Evaluator<'_> {
             Expression::parse(&format!("success() && ({text})"), &CONDITION)
         });
         let expression = parsed.map_err(|error| self.field_error("if", error))?;
-        let condition = Condition { at: At::START, expression, written: text.to_owned() };
+        let condition = Condition { at: Position::START, expression, written: text.to_owned() };
         graph::step_runs(&condition, steps, self.files, &self.contexts)
             .map_err(|error| self.field_error("if", error.message))
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{ActionSource, LateAction, Outcome, StepSpec, Variables};
+use domain::{ActionSource, DeferredAction, Outcome, StepSpec, Variables};
 
 use super::evaluate::to_object;
 use crate::expression::{Object, Value};
@@ -78,7 +78,7 @@ impl StepFrame {
         graph::StepStatus {
             failed: self.failed(),
             cancelled,
-            lasting: lasting && self.outcome != Some(Outcome::Cancelled),
+            runs_after_cancel: lasting && self.outcome != Some(Outcome::Cancelled),
         }
     }
 
@@ -153,7 +153,7 @@ fn kind(step: &StepSpec) -> String {
         None => "self".to_owned(),
     };
     let of = match &step.action {
-        _ if matches!(step.late.as_deref(), Some(LateAction::InWorkspace { .. })) => of_source(&None),
+        _ if matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { .. })) => of_source(&None),
         domain::Action::Run { .. } => "run".to_owned(),
         domain::Action::Wait { .. } => "wait".to_owned(),
         domain::Action::Native { what, .. } => what.as_str().to_owned(),

@@ -2,12 +2,12 @@
 //!
 //! The caller passes the time, so that a replay gives the same result.
 
-use super::Course;
+use super::StepSequencer;
 use super::frame::StepFrame;
 
-impl Course {
+impl StepSequencer {
     /// Sets the current time, in milliseconds since any fixed point. Pauses of the job do not count.
-    pub fn at(&mut self, ms: u64) {
+    pub fn set_time(&mut self, ms: u64) {
         self.now = ms;
     }
 

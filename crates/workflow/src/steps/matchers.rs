@@ -6,7 +6,7 @@ mod dialect;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
-use domain::{Annotation, Level};
+use domain::{Annotation, AnnotationLevel};
 use regex::bytes::{Captures, Regex};
 use serde::Deserialize;
 
@@ -216,11 +216,11 @@ impl Matcher {
     }
 }
 
-fn level(severity: &str) -> Option<Level> {
+fn level(severity: &str) -> Option<AnnotationLevel> {
     match severity.to_ascii_lowercase().as_str() {
-        "" | "error" => Some(Level::Error),
-        "warning" => Some(Level::Warning),
-        "notice" => Some(Level::Notice),
+        "" | "error" => Some(AnnotationLevel::Error),
+        "warning" => Some(AnnotationLevel::Warning),
+        "notice" => Some(AnnotationLevel::Notice),
         _ => None,
     }
 }

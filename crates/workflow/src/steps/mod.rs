@@ -1,6 +1,6 @@
 //! Controls the steps of a job: which step comes next, with which inputs, and what the job's result is.
 //!
-//! [`Course`] receives what happened and returns the next thing to do, one at a time. It is deterministic,
+//! [`StepSequencer`] receives what happened and returns the next thing to do, one at a time. It is deterministic,
 //! because a node that restarts repeats everything from the start. Rules: GitHub, "Workflow syntax" and
 //! "Contexts"; actions/runner `src/Runner.Worker/StepsRunner.cs`, `Handlers/CompositeActionHandler.cs`.
 
@@ -26,9 +26,11 @@ mod server_url;
 mod shell;
 
 pub use crate::expression::from_json;
-pub use order::{Args, Found, Given, Image, Mode, Next, Order, Wanted, What};
-pub use order_result::{Answer, Over, Post, Written};
+pub use order::{
+    ActionLookup, ActionRequest, Args, Image, Mode, NextAction, SequencerInput, StepOrder, StepWork,
+};
+pub use order_result::{BuiltInResult, EnvironmentFiles, OrderResult, PostState};
 pub use prepare::shows_values;
 pub use programs::input_variable;
-pub use report::{End, Note};
-pub use sequencer::Course;
+pub use report::{JobResult, StepNotice};
+pub use sequencer::StepSequencer;

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use domain::{Action, ActionSource, JobSpec, LateAction, Native, Variables};
+use domain::{Action, ActionSource, BuiltinAction, DeferredAction, JobSpec, Variables};
 use serde::{Deserialize, Serialize};
 
-use super::report::End;
+use super::report::JobResult;
 use crate::expression::Value;
 
 /// Everything a sequencer needs to know about its job.
 #[derive(Debug, Clone)]
-pub struct Given {
+pub struct SequencerInput {
     pub spec: Arc<JobSpec>,
     /// The workflow file, for errors.
     pub path: String,
@@ -25,25 +25,25 @@ pub struct Given {
     /// ones are null. The sequencer adds `env`, `steps` and `job.status`.
     pub contexts: Vec<(String, Value)>,
     /// Environment variables that no step can change.
-    pub facts: Variables,
+    pub fixed_env: Variables,
     /// Values that must not reach later jobs or be shown.
     pub secrets: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Next {
+pub enum NextAction {
     /// Carry this out, and report the result with [`Course::over`](super::Course::over).
-    Order(Order),
+    Order(StepOrder),
     /// Read this action, and report it with [`Course::read`](super::Course::read).
-    Read(Wanted),
+    Read(ActionRequest),
     /// An order is still being carried out.
     Wait,
     /// The job has ended.
-    Done(End),
+    Done(JobResult),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Order {
+pub struct StepOrder {
     /// Starts at 1.
     pub number: u32,
     /// Index of the job's step that this belongs to.
@@ -55,10 +55,10 @@ pub struct Order {
     /// No order follows this one, whatever its outcome.
     pub last: bool,
     pub mode: Mode,
-    pub what: What,
+    pub what: StepWork,
 }
 
-/// A background step has two orders with the same [`What::Run`]. Its output belongs to the second.
+/// A background step has two orders with the same [`StepWork::Run`]. Its output belongs to the second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     Foreground,
@@ -72,7 +72,7 @@ pub enum Mode {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum What {
+pub enum StepWork {
     Run {
         /// Program and arguments, with `{0}` for the script's file. Empty for the default shell.
         argv: Vec<String>,
@@ -86,7 +86,7 @@ pub enum What {
     },
     /// An action that is built into Troupe.
     Native {
-        what: Native,
+        what: BuiltinAction,
         /// See [`domain::Action::Native`].
         version: u16,
         with: BTreeMap<String, String>,
@@ -132,10 +132,11 @@ pub enum Args {
     List(Vec<String>),
 }
 
-impl Order {
+impl StepOrder {
     /// Whether `set-env` and `add-path` are obeyed. Otherwise anybody who can print a line could use them.
     pub(super) fn allows_unsecure_commands(&self) -> bool {
-        let (What::Run { env, .. } | What::Native { env, .. } | What::Docker { env, .. }) = &self.what;
+        let (StepWork::Run { env, .. } | StepWork::Native { env, .. } | StepWork::Docker { env, .. }) =
+            &self.what;
         let found = env.iter().rfind(|(name, _)| name == "ACTIONS_ALLOW_UNSECURE_COMMANDS");
         found.is_some_and(|(_, value)| value.trim().eq_ignore_ascii_case("true"))
     }
@@ -143,17 +144,17 @@ impl Order {
 
 /// An action that the caller must read. See [`crate::late_action`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct ActionRequest {
     /// Identifies the step.
     pub step: Vec<usize>,
-    pub late: LateAction,
+    pub late: DeferredAction,
     /// The inputs of a built-in action, not yet evaluated.
     pub inputs: Variables,
 }
 
 /// The result of looking up an action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Found {
+pub enum ActionLookup {
     /// The workspace has the same file as the commit.
     Unchanged,
     /// The workspace has no action there.

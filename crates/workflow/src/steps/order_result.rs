@@ -7,49 +7,49 @@ use crate::budget::{size_of_texts, size_of_variables};
 
 /// The result of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Over {
+pub struct OrderResult {
     /// If the process exited by itself.
     pub exit_code: Option<i32>,
     /// If a signal ended the process.
     pub signal: Option<i32>,
     /// Skipped if it was ordered before the stop of the job was known, or too late.
     pub outcome: Outcome,
-    pub written: Written,
+    pub written: EnvironmentFiles,
     /// For actions that the caller carried out itself.
-    pub answer: Answer,
+    pub answer: BuiltInResult,
 }
 
 /// The contents of the files that a step wrote.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Written {
+pub struct EnvironmentFiles {
     pub output: Vec<u8>,
     pub env: Vec<u8>,
     pub path: Vec<u8>,
     pub summary: Vec<u8>,
     pub state: Vec<u8>,
     /// Names of files that could not be read or were too large.
-    pub bad: Vec<&'static str>,
+    pub unreadable: Vec<&'static str>,
 }
 
 /// The result of an action that the caller carried out itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Answer {
+pub struct BuiltInResult {
     pub outputs: Vec<(String, String)>,
-    pub post: Option<Post>,
+    pub post: Option<PostState>,
     /// Why the action failed.
     pub why: Option<String>,
 }
 
 /// The post-job part of an action, which runs after all steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Post {
+pub struct PostState {
     /// Run it only if the job succeeded.
     pub on_success: bool,
     /// Passed to the post-job part.
     pub state: String,
 }
 
-/// The parsed contents of [`Written`].
+/// The parsed contents of [`EnvironmentFiles`].
 #[derive(Debug, Clone, Default)]
 pub(super) struct StepEffects {
     pub(super) outputs: Vec<(String, String)>,
@@ -65,14 +65,14 @@ pub(super) struct StepEffects {
     pub(super) has_node_options: bool,
 }
 
-impl Written {
+impl EnvironmentFiles {
     /// Adds the files to what the commands have set. Valid parts count even if others are invalid.
     pub(super) fn parse_into(&self, mut found: StepEffects) -> StepEffects {
         if found.env.iter().any(|(name, _)| name.is_empty() || name.contains('=')) {
             found.errors.push("set-env: expected the name of a variable".to_owned());
             found.env.clear();
         }
-        for name in &self.bad {
+        for name in &self.unreadable {
             let why = format!("{name}: larger than 1 MiB, or not a regular file");
             match *name {
                 "GITHUB_STEP_SUMMARY" => found.warning = Some(format!("{why}; the summary is not kept")),

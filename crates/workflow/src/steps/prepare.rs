@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Action, Native, Outcome, StepSpec, Variables};
+use domain::{Action, BuiltinAction, Outcome, StepSpec, Variables};
 
 use super::contexts::action_contexts;
 use super::evaluate::{Evaluator, to_object};
 use super::frame::{self, StepFrame};
-use super::order::{Args, Image, Mode, Next, What};
+use super::order::{Args, Image, Mode, NextAction, StepWork};
 use super::programs::{ActionInvocation, Stage, input, without_overridden};
-use super::report::Note;
+use super::report::StepNotice;
 use super::resolve_action::ActionResolution;
-use super::{Course, shell};
+use super::{StepSequencer, shell};
 use crate::expression::Environment;
 use crate::{contexts, graph};
 
@@ -20,13 +20,13 @@ const MAX_NESTING: usize = 10;
 /// A longer script is shown as it is written, and cut.
 const MAX_LOGGED_SCRIPT_BYTES: usize = 16 * 1024;
 
-impl Course {
+impl StepSequencer {
     /// None if the step is skipped or is a composite action, whose steps come next.
     pub(super) fn prepare(
         &mut self,
         step: &StepSpec,
         files: &dyn Environment,
-    ) -> Result<Option<Next>, String> {
+    ) -> Result<Option<NextAction>, String> {
         let place = Evaluator::place(&self.input.path, step);
         let around = self.inherited_env();
         let mut e = self.evaluator(&around, files, place);
@@ -36,7 +36,7 @@ impl Course {
         if self.levels.len() == 1 && step.name.contains("${{") && !is_named_after_secrets(step) {
             // If a name cannot be evaluated or would show a secret, keep it as written.
             let name = e.text("name", &step.name).ok().filter(|name| !self.contains_secret(name));
-            self.notes.extend(name.map(|name| Note::Named { step: self.index(), name }));
+            self.notes.extend(name.map(|name| StepNotice::Named { step: self.index(), name }));
         }
         let status = self.levels[self.levels.len() - 1].status(self.stopped.is_some());
         if !e.condition(&step.condition, status)? {
@@ -59,10 +59,10 @@ impl Course {
         env: Variables,
         own: Variables,
         may_fail: bool,
-    ) -> Result<Option<Next>, String> {
+    ) -> Result<Option<NextAction>, String> {
         let own_limit = e.minutes("timeout-minutes", &step.timeout_minutes)?;
         let late = match self.resolve(step, &e)? {
-            ActionResolution::Unknown(question) => return Ok(Some(Next::Read(question))),
+            ActionResolution::Unknown(question) => return Ok(Some(NextAction::Read(question))),
             ActionResolution::Known(late) => late,
         };
         let (mut used, mut shown) = (None, None);
@@ -102,7 +102,7 @@ impl Course {
                         false => text.clone(),
                     }
                 });
-                What::Run {
+                StepWork::Run {
                     script: shell::wrap_script(&argv, text),
                     argv,
                     cwd: e.text("working-directory", working_directory)?,
@@ -115,11 +115,11 @@ impl Course {
                     evaluate_built_in_inputs(*what, with, &e)?,
                     self.with_runner_env(env, &self.current_step_name()),
                 );
-                What::Native { what: *what, version: **version, with, env, post: None }
+                StepWork::Native { what: *what, version: **version, with, env, post: None }
             }
             Action::Docker { image, with } => {
                 let with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
-                What::Docker {
+                StepWork::Docker {
                     image: Image::Name(e.text("uses", image)?),
                     entrypoint: input(&with, "entrypoint"),
                     args: Args::Text(input(&with, "args")),
@@ -144,7 +144,7 @@ impl Course {
                 what
             }
         };
-        let detaches = *step.background && matches!(what, What::Run { .. });
+        let detaches = *step.background && matches!(what, StepWork::Run { .. });
         let last = self.levels.len() == 1
             && self.post_hooks.is_empty()
             && self.levels[0].at + 1 == self.levels[0].steps.len()
@@ -152,7 +152,7 @@ impl Course {
             && matches!(action, Action::Run { .. });
         let (timeout_ms, limited_by) = self.effective_timeout(own_limit);
         let mut next = self.order(self.index(), timeout_ms, Stage::Main, used, what);
-        if let (Some(open), Next::Order(order)) = (&mut self.active, &mut next) {
+        if let (Some(open), NextAction::Order(order)) = (&mut self.active, &mut next) {
             (open.limited_by, open.may_fail, open.logged_script) = (limited_by, may_fail, shown);
             for order in [&mut open.order, order] {
                 (order.last, order.mode) = (last, if detaches { Mode::Detach } else { Mode::Foreground });
@@ -171,14 +171,14 @@ impl Course {
 
 /// Evaluates the inputs of a built-in action.
 pub(super) fn evaluate_built_in_inputs(
-    what: Native,
+    what: BuiltinAction,
     with: &Variables,
     e: &Evaluator<'_>,
 ) -> Result<BTreeMap<String, String>, String> {
     let mut with: BTreeMap<_, _> = e.variables("with", with)?.into_iter().collect();
-    if what == Native::Checkout && input(&with, "token").is_empty() {
+    if what == BuiltinAction::Checkout && input(&with, "token").is_empty() {
         // The default in GitHub's own action.
-        let token = e.contexts.get("github").map(|github| contexts::of(github, &["token"]));
+        let token = e.contexts.get("github").map(|github| contexts::text_at(github, &["token"]));
         with.extend(token.filter(|token| !token.is_empty()).map(|token| ("token".to_owned(), token)));
     }
     Ok(with)
@@ -191,7 +191,7 @@ pub fn shows_values(script: &str) -> bool {
 }
 
 fn is_named_after_secrets(step: &StepSpec) -> bool {
-    matches!(&step.action, Action::Run { script, .. } if step.name == crate::title_of(script))
+    matches!(&step.action, Action::Run { script, .. } if step.name == crate::default_script_title(script))
         && mentions_secrets(&step.name)
 }
 

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use domain::{Action, ActionSource, Hook, Native, Program, Runtime, StepSpec, Variables};
+use domain::{Action, ActionHook, ActionSource, BuiltinAction, Program, Runtime, StepSpec, Variables};
 
 use super::contexts::action_contexts;
 use super::evaluate::{Evaluator, override_variables, to_object};
-use super::order::{Args, Image, What};
+use super::order::{Args, Image, StepWork};
 use super::order_result;
-use super::{Course, frame, server_url};
+use super::{StepSequencer, frame, server_url};
 use crate::budget::{ENTRY_OVERHEAD_BYTES, size_of_variables};
 use crate::expression::{Environment, NoEnvironment, Object, Value};
 use crate::graph;
@@ -19,7 +19,7 @@ use crate::graph;
 const HIDDEN_FROM_ACTIONS: &[&str] = &["secrets", "vars", "needs"];
 
 /// The index of a post-job hook's step, and either its work or why it cannot run.
-pub(super) type PreparedPostHook = (u16, Result<(Option<ActionInvocation>, What), String>);
+pub(super) type PreparedPostHook = (u16, Result<(Option<ActionInvocation>, StepWork), String>);
 
 /// Identifies a step, also within actions: its index at each level.
 pub(super) type StepPath = Vec<usize>;
@@ -75,7 +75,12 @@ pub(super) struct PostHook {
 
 #[derive(Debug, Clone)]
 pub(super) enum PostWork {
-    Native { what: Native, with: BTreeMap<String, String>, env: Variables, post: order_result::Post },
+    Native {
+        what: BuiltinAction,
+        with: BTreeMap<String, String>,
+        env: Variables,
+        post: order_result::PostState,
+    },
     Program(Box<ActionInvocation>),
 }
 
@@ -121,13 +126,13 @@ pub(super) fn input(with: &BTreeMap<String, String>, name: &str) -> String {
     found.map(|(_, value)| value.clone()).unwrap_or_default()
 }
 
-impl Course {
+impl StepSequencer {
     /// None if the hook's condition is false.
     pub(super) fn prepare_pre_hook(
         &self,
         pre_hook: PreHook,
         files: &dyn Environment,
-    ) -> Result<Option<(ActionInvocation, What)>, String> {
+    ) -> Result<Option<(ActionInvocation, StepWork)>, String> {
         let PreHook { path, program, spec: of, step_name: called, around, .. } = pre_hook;
         let (mut contexts, mut env_around) = (self.contexts(&self.env), Variables::new());
         for (inputs, env) in around.iter().map(Arc::as_ref) {
@@ -162,7 +167,7 @@ impl Course {
             match what {
                 PostWork::Native { what, with, env, post } => {
                     if self.is_succeeding() || !post.on_success {
-                        let what = What::Native { what, version: 0, with, env, post: Some(post.state) };
+                        let what = StepWork::Native { what, version: 0, with, env, post: Some(post.state) };
                         return Some((step, Ok((None, what))));
                     }
                 }
@@ -218,13 +223,13 @@ impl Course {
     fn should_run_hook(
         &self,
         contexts: &Object,
-        hook: &Hook,
+        hook: &ActionHook,
         files: &dyn Environment,
     ) -> Result<bool, String> {
         let steps = graph::StepStatus {
             failed: !self.is_succeeding(),
             cancelled: self.stopped.is_some(),
-            lasting: false,
+            runs_after_cancel: false,
         };
         let condition = match hook.condition.trim() {
             "" => "always()".to_owned(),
@@ -270,7 +275,7 @@ impl Course {
         invocation: &ActionInvocation,
         stage: Stage,
         files: &dyn Environment,
-    ) -> Result<What, String> {
+    ) -> Result<StepWork, String> {
         let Program { source, path, inputs, runtime, pre, main, post } = &invocation.program;
         let (contexts, env) =
             self.with_env(&invocation.contexts, &invocation.env_around, &invocation.own_env, files)?;
@@ -295,7 +300,7 @@ impl Course {
                 server_url::adapt(&mut env, source.as_ref());
                 env.extend(with.into_iter().map(|(name, value)| (input_variable(&name), value)));
                 let file = format!("{}/{program}", self.directory(source.as_ref(), path));
-                Ok(What::Run {
+                Ok(StepWork::Run {
                     argv: vec![format!("{}{version}/bin/node", self.input.node), file],
                     script: String::new(),
                     cwd: String::new(),
@@ -327,7 +332,7 @@ impl Course {
                 };
                 let own = Some(program).filter(|program| !program.is_empty());
                 let entrypoint = own.cloned().unwrap_or_else(|| input(&with, "entrypoint"));
-                Ok(What::Docker { image, entrypoint, args, with, env, path: self.paths.clone() })
+                Ok(StepWork::Docker { image, entrypoint, args, with, env, path: self.paths.clone() })
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The notices, annotations and result that the sequencer reports.
 
-use domain::{Annotation, Level, Outcome, limits};
+use domain::{Annotation, AnnotationLevel, Outcome, limits};
 
 /// Bytes reserved for the annotation with the URL of the job's environment.
 const ENVIRONMENT_URL_RESERVE_BYTES: usize = 4096;
@@ -9,19 +9,19 @@ const MAX_PER_STEP: usize = 10;
 
 /// Something to report about a step, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Note {
+pub enum StepNotice {
     Started {
         /// Index of the step.
         step: u16,
     },
-    /// The step has started in the background. [`Note::Started`] follows just before its output.
+    /// The step has started in the background. [`StepNotice::Started`] follows just before its output.
     Detached { step: u16 },
     /// The script that starts now, with the values of its expressions.
     Script { step: u16, text: String },
     /// The step's evaluated display name. It is not truncated, so that secrets in it can be masked.
     Named { step: u16, name: String },
     /// A line for the step's log.
-    Said {
+    Message {
         step: u16,
         /// Without the line end.
         words: String,
@@ -40,7 +40,7 @@ pub enum Note {
 
 /// The result of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct End {
+pub struct JobResult {
     pub outcome: Outcome,
     /// Empty after a success.
     pub reason: String,
@@ -52,7 +52,7 @@ pub struct End {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Annotations {
     pub(super) entries: Vec<Annotation>,
-    counts: Vec<(u16, Level, usize)>,
+    counts: Vec<(u16, AnnotationLevel, usize)>,
     bytes: usize,
 }
 
@@ -64,7 +64,7 @@ impl Annotations {
     }
 
     /// Adds a message of Troupe about a step, if there is room.
-    pub(super) fn add_message(&mut self, step: u16, level: Level, message: String) {
+    pub(super) fn add_message(&mut self, step: u16, level: AnnotationLevel, message: String) {
         let (title, file, line, column) = (String::new(), String::new(), 0, 0);
         self.add(step, Annotation { level, message, title, file, line, column, step });
     }

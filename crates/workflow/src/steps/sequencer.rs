@@ -9,17 +9,17 @@ use super::carry_over::CarryOverBudget;
 use super::commands::Command;
 use super::evaluate::{Evaluator, override_variables};
 use super::frame::StepFrame;
-use super::order::{Found, Given, Mode, Next, Order, What};
-use super::order_result::{Over, StepEffects, StepExit};
+use super::order::{ActionLookup, Mode, NextAction, SequencerInput, StepOrder, StepWork};
+use super::order_result::{OrderResult, StepEffects, StepExit};
 use super::programs::{self, ActionInvocation, PostHook, PostWork, PreHook, Stage, StepPath};
-use super::report::{Annotations, End, Note};
+use super::report::{Annotations, JobResult, StepNotice};
 use crate::budget::size_of_variables;
 use crate::expression::Environment;
 
 /// The order that is running.
 #[derive(Debug, Clone)]
 pub(super) struct ActiveOrder {
-    pub(super) order: Order,
+    pub(super) order: StepOrder,
     stage: Stage,
     /// The action whose program runs, if it brings its own.
     used: Option<ActionInvocation>,
@@ -33,11 +33,11 @@ pub(super) struct ActiveOrder {
     disabled_command: Option<&'static str>,
 }
 
-/// Controls the steps of a job. It is pure: call [`Course::next`] for an order and [`Course::over`] with its
+/// Controls the steps of a job. It is pure: call [`StepSequencer::next`] for an order and [`StepSequencer::complete_order`] with its
 /// result, in turn.
 #[derive(Debug, Clone)]
-pub struct Course {
-    pub(super) input: Given,
+pub struct StepSequencer {
+    pub(super) input: SequencerInput,
     /// The environment of all steps, including what steps added.
     pub(super) env: Variables,
     pub(super) paths: Vec<String>,
@@ -51,8 +51,8 @@ pub struct Course {
     carry_over: CarryOverBudget,
     pub(super) active: Option<ActiveOrder>,
     pub(super) background: BackgroundSteps,
-    /// The answer to the last [`Next::Read`].
-    pub(super) lookup_result: Option<(StepPath, Found)>,
+    /// The answer to the last [`NextAction::Read`].
+    pub(super) lookup_result: Option<(StepPath, ActionLookup)>,
     pub(super) count: u32,
     /// Milliseconds. Pauses of the job do not count.
     pub(super) now: u64,
@@ -65,13 +65,13 @@ pub struct Course {
     pub(super) annotations: Annotations,
     /// Why the current action fails.
     inner_failure: Option<String>,
-    pub(super) notes: Vec<Note>,
-    end: Option<End>,
+    pub(super) notes: Vec<StepNotice>,
+    end: Option<JobResult>,
 }
 
-impl Course {
+impl StepSequencer {
     #[must_use]
-    pub fn new(given: Given) -> Self {
+    pub fn new(given: SequencerInput) -> Self {
         let steps = StepFrame::new(&given.spec.steps, None);
         let mut sequencer = Self {
             env: Variables::new(),
@@ -101,7 +101,8 @@ impl Course {
             match evaluator.variables("env", &sequencer.input.spec.env) {
                 Ok(env) => sequencer.env = env,
                 Err(why) => {
-                    sequencer.end = Some(End { outcome: Outcome::Failed, reason: why, outputs: Vec::new() })
+                    sequencer.end =
+                        Some(JobResult { outcome: Outcome::Failed, reason: why, outputs: Vec::new() })
                 }
             }
         }
@@ -110,7 +111,7 @@ impl Course {
     }
 
     /// Returns the notes since the last call.
-    pub fn notes(&mut self) -> Vec<Note> {
+    pub fn notes(&mut self) -> Vec<StepNotice> {
         std::mem::take(&mut self.notes)
     }
 
@@ -152,14 +153,14 @@ impl Course {
                 self.start_timeouts();
                 self.begin(step);
             }
-            Mode::Detach => self.notes.push(Note::Detached { step }),
-            Mode::Join { .. } => self.notes.push(Note::Started { step }),
+            Mode::Detach => self.notes.push(StepNotice::Detached { step }),
+            Mode::Join { .. } => self.notes.push(StepNotice::Started { step }),
         }
-        self.notes.extend(shown.map(|text| Note::Script { step, text }));
+        self.notes.extend(shown.map(|text| StepNotice::Script { step, text }));
     }
 
     /// Handles a command from the output of the current step.
-    pub fn hear(&mut self, command: Command) {
+    pub fn apply_command(&mut self, command: Command) {
         let Some(open) = &mut self.active else { return };
         match command {
             Command::Annotate(annotation) => self.annotations.add(open.order.step, annotation),
@@ -187,7 +188,7 @@ impl Course {
     }
 
     /// The order with this number has ended. Unknown or repeated numbers are ignored.
-    pub fn over(&mut self, number: u32, mut over: Over) {
+    pub fn complete_order(&mut self, number: u32, mut over: OrderResult) {
         let Some(mut open) = self.active.take_if(|open| open.order.number == number) else { return };
         let step = open.order.step;
         if over.outcome == Outcome::TimedOut {
@@ -221,17 +222,17 @@ impl Course {
         }
         if let Some(why) = effects.warning {
             self.log_message(step, &why);
-            self.annotations.add_message(step, domain::Level::Warning, why);
+            self.annotations.add_message(step, domain::AnnotationLevel::Warning, why);
         }
         if effects.has_node_options {
             let why = "NODE_OPTIONS cannot be set for later steps; set it in `env` instead";
             self.log_message(step, why);
-            self.annotations.add_message(step, domain::Level::Error, why.to_owned());
+            self.annotations.add_message(step, domain::AnnotationLevel::Error, why.to_owned());
         }
         override_variables(&mut self.env, effects.env);
         self.paths.extend(effects.paths);
         if !over.written.summary.is_empty() {
-            self.notes.push(Note::Summary { step, text: over.written.summary });
+            self.notes.push(StepNotice::Summary { step, text: over.written.summary });
         }
         let outputs = effects.outputs;
         let mut may_fail = open.may_fail;
@@ -242,7 +243,7 @@ impl Course {
                 self.register_post_hook(step, used);
             }
         }
-        if let (Some(post), What::Native { what, with, env, .. }) = (over.answer.post, open.order.what) {
+        if let (Some(post), StepWork::Native { what, with, env, .. }) = (over.answer.post, open.order.what) {
             self.post_hooks.push(PostHook { step, what: PostWork::Native { what, with, env, post } });
         }
         let reason =
@@ -265,7 +266,7 @@ impl Course {
 
     /// Collects a step's effects from its commands, files and result. Drops them if they exceed
     /// the job's budget.
-    fn collect_effects(&mut self, open: &mut ActiveOrder, over: &mut Over) -> StepEffects {
+    fn collect_effects(&mut self, open: &mut ActiveOrder, over: &mut OrderResult) -> StepEffects {
         let mut found = over.written.parse_into(std::mem::take(&mut open.commands));
         if let Some(name) = open.disabled_command {
             found.errors.push(format!(
@@ -275,7 +276,7 @@ impl Course {
         found.outputs.append(&mut over.answer.outputs);
         let of_post = match (&open.used, &open.order.what) {
             (Some(used), _) if open.stage != Stage::Post => used.size_of_post(),
-            (_, What::Native { with, env, .. }) if over.answer.post.is_some() => {
+            (_, StepWork::Native { with, env, .. }) if over.answer.post.is_some() => {
                 size_of_variables(env) + with.values().map(String::len).sum::<usize>()
             }
             _ => 0,
@@ -287,13 +288,13 @@ impl Course {
     }
 
     /// The next order. `files` answers `hashFiles`.
-    pub fn next(&mut self, files: &dyn Environment) -> Next {
+    pub fn next(&mut self, files: &dyn Environment) -> NextAction {
         loop {
             if self.active.is_some() {
-                return Next::Wait;
+                return NextAction::Wait;
             }
             if let Some(end) = &self.end {
-                return Next::Done(end.clone());
+                return NextAction::Done(end.clone());
             }
             if let Some(hook) = self.pre_hooks.pop_front() {
                 let step = hook.step;
@@ -354,11 +355,11 @@ impl Course {
         timeout_ms: u64,
         stage: Stage,
         used: Option<ActionInvocation>,
-        what: What,
-    ) -> Next {
+        what: StepWork,
+    ) -> NextAction {
         self.count += 1;
         let stopping = self.stopped.is_some();
-        let order = Order {
+        let order = StepOrder {
             number: self.count,
             step,
             stopping,
@@ -377,7 +378,7 @@ impl Course {
             commands: StepEffects::default(),
             disabled_command: None,
         });
-        Next::Order(order)
+        NextAction::Order(order)
     }
 
     /// Fails the job because a pre-job or post-job hook could not start.
@@ -421,7 +422,7 @@ impl Course {
             }
             return;
         }
-        self.notes.push(Note::Finished { step: index, exit_code, signal, outcome });
+        self.notes.push(StepNotice::Finished { step: index, exit_code, signal, outcome });
         if !matches!(conclusion, Outcome::Succeeded | Outcome::Skipped) {
             self.first_failure.get_or_insert((conclusion, reason));
         }
@@ -465,12 +466,12 @@ impl Course {
     pub(super) fn begin(&mut self, step: u16) {
         if self.last_started != Some(step) && usize::from(step) >= self.levels[0].at {
             self.last_started = Some(step);
-            self.notes.push(Note::Started { step });
+            self.notes.push(StepNotice::Started { step });
         }
     }
 
     pub(super) fn log_message(&mut self, step: u16, words: &str) {
-        self.notes.push(Note::Said { step, words: words.to_owned() });
+        self.notes.push(StepNotice::Message { step, words: words.to_owned() });
     }
 }
 

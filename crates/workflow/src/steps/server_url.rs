@@ -1,7 +1,7 @@
 //! The `GITHUB_SERVER_URL` of JavaScript actions that use `@actions/artifact`. That library takes an unknown host
 //! for an old GitHub Enterprise Server, and refuses to work.
 
-use domain::{ActionSource, Native, Variables};
+use domain::{ActionSource, BuiltinAction, Variables};
 
 const SERVER_URL_VARIABLE: &str = "GITHUB_SERVER_URL";
 /// The library accepts this host. Nothing is sent there.
@@ -20,7 +20,7 @@ pub(super) fn adapt(env: &mut Variables, source: Option<&ActionSource>) {
 
 fn is_artifact_action(source: &ActionSource) -> bool {
     let repository = format!("/{}", source.repository.to_ascii_lowercase());
-    [Native::UploadArtifact, Native::DownloadArtifact]
+    [BuiltinAction::UploadArtifact, BuiltinAction::DownloadArtifact]
         .iter()
         .any(|action| repository.ends_with(&format!("/{}", action.as_str())))
 }

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::{MAX_BYTES, Node, Value};
-use crate::diagnostic::{At, Diagnostic};
+use crate::diagnostic::{Diagnostic, Position};
 
 /// Each time lines are moved, the text is parsed again. This limits the total, in bytes.
 const MAX_REPARSED_BYTES: usize = 8 * MAX_BYTES;
@@ -41,7 +41,7 @@ pub(super) fn read(
         left = rest;
         read = document(&text);
     }
-    let back = |at: At| At {
+    let back = |at: Position| Position {
         column: at.column.saturating_sub(moved.get(&at.line).copied().unwrap_or(0)).max(1),
         ..at
     };
@@ -86,7 +86,7 @@ fn indent_lines(lines: &mut [String], error: &Diagnostic, moved: &mut BTreeMap<u
     true
 }
 
-fn restore_columns(node: &mut Node, back: &impl Fn(At) -> At) {
+fn restore_columns(node: &mut Node, back: &impl Fn(Position) -> Position) {
     node.at = back(node.at);
     match &mut node.value {
         Value::Scalar(_) => {}

@@ -13,7 +13,7 @@ pub(crate) use parse::parse;
 pub(crate) use scalar::{Scalar, ScalarType, number_text};
 
 use crate::budget::{Budget, ENTRY_OVERHEAD_BYTES};
-use crate::diagnostic::At;
+use crate::diagnostic::Position;
 
 pub(crate) const TAG_HINT: &str = "YAML reads a leading ! as a tag: put the value in quotes";
 
@@ -31,7 +31,7 @@ const ANCHORS_BUDGET: Budget = Budget::mebibytes(16);
 /// A value and where it begins.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Node {
-    pub at: At,
+    pub at: Position,
     pub value: Value,
 }
 
@@ -45,7 +45,7 @@ pub(crate) enum Value {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Key {
-    pub at: At,
+    pub at: Position,
     pub text: String,
 }
 

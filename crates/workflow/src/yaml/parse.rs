@@ -9,9 +9,9 @@ use super::{
     Value, indentation,
 };
 use crate::budget::Budget;
-use crate::diagnostic::{At, Diagnostic, excerpt};
+use crate::diagnostic::{Diagnostic, Position, excerpt};
 
-impl From<&Marker> for At {
+impl From<&Marker> for Position {
     fn from(marker: &Marker) -> Self {
         Self { line: marker.line(), column: marker.col() + 1 }
     }
@@ -21,11 +21,11 @@ impl From<&Marker> for At {
 pub(crate) fn parse(bytes: &[u8]) -> Result<Node, Diagnostic> {
     if bytes.len() > MAX_BYTES {
         let message = format!("the file is too large, the limit is {MAX_BYTES} bytes");
-        return Err(At::START.unsupported(message));
+        return Err(Position::START.unsupported(message));
     }
     let text = std::str::from_utf8(bytes).map_err(|e| {
         let line = bytes[..e.valid_up_to()].iter().filter(|b| **b == b'\n').count() + 1;
-        At { line, column: 1 }.invalid("the file is not UTF-8")
+        Position { line, column: 1 }.invalid("the file is not UTF-8")
     })?;
     indentation::read(text.strip_prefix('\u{feff}').unwrap_or(text), document)
 }
@@ -40,7 +40,7 @@ fn document(text: &str) -> Result<Node, Diagnostic> {
         anchors: ANCHORS_BUDGET,
         anchored: HashMap::new(),
         last_line: 1,
-        last_lookup: (At::START, 0),
+        last_lookup: (Position::START, 0),
     };
     loop {
         let (event, at) = reader.next()?;
@@ -66,7 +66,7 @@ struct Reader<'input> {
     last_line: usize,
     /// The last place that was looked up, and the bytes before it in its line. The next place is usually
     /// behind it.
-    last_lookup: (At, usize),
+    last_lookup: (Position, usize),
 }
 
 /// A node with its size, so that an alias can be refused before it is copied.
@@ -80,7 +80,7 @@ struct MeasuredNode {
 }
 
 impl<'input> Reader<'input> {
-    fn next(&mut self) -> Result<(Event<'input>, At), Diagnostic> {
+    fn next(&mut self) -> Result<(Event<'input>, Position), Diagnostic> {
         match self.events.next_event() {
             Some(Ok((event, span))) => {
                 let at = self.value_position(&event, &span);
@@ -88,20 +88,20 @@ impl<'input> Reader<'input> {
                 Ok((event, at))
             }
             Some(Err(error)) => {
-                let at = At::from(error.marker());
+                let at = Position::from(error.marker());
                 let line = self.lines.get(at.line.saturating_sub(1)).copied().unwrap_or_default();
                 let has_tag = [": !", "- !", "[!", ", !"].iter().any(|start| line.contains(start));
                 let hint = if has_tag { format!(". {TAG_HINT}") } else { String::new() };
                 Err(at.invalid(format!("not valid YAML: {}{hint}", error.info())))
             }
-            None => Err(At::START.invalid("unexpected end of file")),
+            None => Err(Position::START.invalid("unexpected end of file")),
         }
     }
 
     /// Where a person would say that the value begins. The library reports the colon for an empty value, and
     /// the first line of content for a block scalar.
-    fn value_position(&mut self, event: &Event<'_>, span: &Span) -> At {
-        let at = At::from(&span.start);
+    fn value_position(&mut self, event: &Event<'_>, span: &Span) -> Position {
+        let at = Position::from(&span.start);
         match event {
             Event::Scalar(_, ScalarStyle::Literal | ScalarStyle::Folded, ..) => {
                 let lines = (self.last_line..=at.line).rev();
@@ -109,14 +109,14 @@ impl<'input> Reader<'input> {
             }
             Event::Scalar(text, ..) if text.is_empty() && span.start == span.end => {
                 let colon = self.rest_of_line(at).is_some_and(|rest| rest.starts_with(':'));
-                At { column: at.column + usize::from(colon), ..at }
+                Position { column: at.column + usize::from(colon), ..at }
             }
             _ => at,
         }
     }
 
     /// The text of a line from a place on.
-    fn rest_of_line(&mut self, at: At) -> Option<&'input str> {
+    fn rest_of_line(&mut self, at: Position) -> Option<&'input str> {
         let line: &'input str = self.lines.get(at.line - 1)?;
         let (column, bytes) = match self.last_lookup {
             (before, bytes) if before.line == at.line && before.column <= at.column => (before.column, bytes),
@@ -139,7 +139,7 @@ impl<'input> Reader<'input> {
     }
 
     /// Checks the number of values and the depth before anything is allocated for them.
-    fn count(&mut self, at: At, values: usize, depth: usize) -> Result<(), Diagnostic> {
+    fn count(&mut self, at: Position, values: usize, depth: usize) -> Result<(), Diagnostic> {
         self.values += values;
         if self.values > MAX_VALUES {
             return Err(at.unsupported(format!("more than {MAX_VALUES} values in the file")));
@@ -152,7 +152,7 @@ impl<'input> Reader<'input> {
         Ok(())
     }
 
-    fn count_text(&mut self, at: At, bytes: usize) -> Result<(), Diagnostic> {
+    fn count_text(&mut self, at: Position, bytes: usize) -> Result<(), Diagnostic> {
         self.text.take(bytes).map_err(|over| {
             at.unsupported(format!(
                 "the file has {over} of text, because each alias counts as what it stands for"
@@ -160,7 +160,7 @@ impl<'input> Reader<'input> {
         })
     }
 
-    fn node(&mut self, event: Event<'input>, at: At, depth: usize) -> Result<MeasuredNode, Diagnostic> {
+    fn node(&mut self, event: Event<'input>, at: Position, depth: usize) -> Result<MeasuredNode, Diagnostic> {
         let anchor = match &event {
             Event::Scalar(_, _, anchor, _)
             | Event::SequenceStart(anchor, _)
@@ -200,7 +200,7 @@ impl<'input> Reader<'input> {
 
     /// Copies the anchored value. The copy keeps the anchor's position, because that is where errors must be
     /// fixed.
-    fn alias(&mut self, anchor: usize, at: At, depth: usize) -> Result<MeasuredNode, Diagnostic> {
+    fn alias(&mut self, anchor: usize, at: Position, depth: usize) -> Result<MeasuredNode, Diagnostic> {
         let Some(measured) = self.anchored.get(&anchor) else {
             return Err(at.invalid("the alias refers to a value that contains it"));
         };
@@ -244,7 +244,7 @@ impl<'input> Reader<'input> {
 }
 
 /// The position of `|` or `>` in a line that ends with the header of a block scalar.
-fn block_header(line: usize, text: &str) -> Option<At> {
+fn block_header(line: usize, text: &str) -> Option<Position> {
     let is_header = |at: usize| {
         let rest = text[at + 1..].trim_start_matches(['+', '-', '1', '2', '3', '4', '5', '6', '7', '8', '9']);
         let comment = rest.trim_start();
@@ -252,10 +252,10 @@ fn block_header(line: usize, text: &str) -> Option<At> {
     };
     let begins = |at: usize| at == 0 || text[..at].ends_with([' ', '\t']);
     let at = text.match_indices(['|', '>']).map(|(at, _)| at).find(|at| begins(*at) && is_header(*at))?;
-    Some(At { line, column: text[..at].chars().count() + 1 })
+    Some(Position { line, column: text[..at].chars().count() + 1 })
 }
 
-fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, at: At) -> Result<Scalar, Diagnostic> {
+fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, at: Position) -> Result<Scalar, Diagnostic> {
     let plain = match tag {
         None if style == ScalarStyle::Plain => ScalarType::infer(text),
         None => ScalarType::Text,
@@ -264,7 +264,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, at: At) -> Result<S
         Some(tag) => {
             let name = core_name(tag).ok_or_else(|| unknown_tag(tag, at))?;
             ScalarType::from_tag(name, text).ok_or_else(|| {
-                let (text, At { line, column }) = (excerpt(text), at);
+                let (text, Position { line, column }) = (excerpt(text), at);
                 let of = format!("invalid for the type '{CORE_TAG_PREFIX}{name}'");
                 at.invalid(format!("The value '{text}' on line {line} and column {column} is {of}"))
             })?
@@ -285,14 +285,14 @@ fn core_name(tag: &Tag) -> Option<&str> {
     }
 }
 
-fn refuse_tag(tag: Option<&Tag>, own: &str, at: At) -> Result<(), Diagnostic> {
+fn refuse_tag(tag: Option<&Tag>, own: &str, at: Position) -> Result<(), Diagnostic> {
     match tag {
         Some(tag) if core_name(tag) != Some(own) => Err(unknown_tag(tag, at)),
         _ => Ok(()),
     }
 }
 
-fn unknown_tag(tag: &Tag, at: At) -> Diagnostic {
+fn unknown_tag(tag: &Tag, at: Position) -> Diagnostic {
     let shown = excerpt(&tag.to_string());
     at.invalid(format!(
         "unknown tag {shown:?}. {TAG_HINT}. Allowed tags: !!str, !!int, !!float, !!bool, !!null"

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use domain::{Event, EventKind, JobSpec, NewJob, NewRun, RunId};
-use workflow::contexts::Facts;
+use workflow::contexts::RunFacts;
 use workflow::model::{Files, Workflow};
-use workflow::{Diagnostic, Mint, Occasion, Spec};
+use workflow::{Diagnostic, ExpansionInput, Mint, Spec};
 
 /// Files of a repository by path, and the number of requests for them.
 #[derive(Default)]
@@ -22,7 +22,7 @@ impl Tree {
 impl Files for Tree {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
         self.1.set(self.1.get() + 1);
-        self.0.get(&workflow::directory_of(uses)?).map(|text| text.clone().into_bytes())
+        self.0.get(&workflow::local_directory(uses)?).map(|text| text.clone().into_bytes())
     }
 }
 
@@ -50,7 +50,7 @@ pub fn lint(bytes: &[u8]) -> Result<Workflow, Vec<Diagnostic>> {
 }
 
 pub fn event(kind: EventKind, git_ref: &str) -> Event {
-    Event { git_ref: git_ref.to_owned(), ..Event::of(kind) }
+    Event { git_ref: git_ref.to_owned(), ..Event::new(kind) }
 }
 
 pub fn expand(
@@ -59,15 +59,15 @@ pub fn expand(
     only_path: &str,
     mint: &mut dyn Mint,
 ) -> Vec<NewRun> {
-    let (facts, tree, changed) = (Facts::default(), Tree::default(), || None);
-    let occasion = Occasion { event, only_path, facts: &facts, files: &tree, changed: &changed };
+    let (facts, tree, changed) = (RunFacts::default(), Tree::default(), || None);
+    let occasion = ExpansionInput { event, only_path, facts: &facts, files: &tree, changed: &changed };
     workflow::expand(files, &occasion, mint)
 }
 
 /// The run that an event creates from `ci.yml` in a repository with these files.
 pub fn run_of(text: &str, event: &Event, tree: &Tree) -> NewRun {
-    let (facts, changed) = (Facts { repository: "o/r".to_owned(), ..Facts::default() }, || None);
-    let occasion = Occasion { event, only_path: "", facts: &facts, files: tree, changed: &changed };
+    let (facts, changed) = (RunFacts { repository: "o/r".to_owned(), ..RunFacts::default() }, || None);
+    let occasion = ExpansionInput { event, only_path: "", facts: &facts, files: tree, changed: &changed };
     let mut runs =
         workflow::expand(&[("ci.yml".to_owned(), text.as_bytes().to_vec())], &occasion, &mut Ids::default());
     assert_eq!(runs.len(), 1, "{text}");

@@ -12,7 +12,7 @@ use domain::AttemptId;
 use futures::{StreamExt, TryStreamExt};
 use reqwest::Response;
 use sha2::{Digest, Sha256};
-use storage::artifacts::{Cutter, next_in_zip};
+use storage::artifacts::{StreamSplitter, read_zip_entry_header};
 use tempfile::NamedTempFile;
 
 use crate::cli::client::ApiRequest;
@@ -47,7 +47,7 @@ pub async fn download_files(
         // Nodes of release 0.1 list no modes and serve no zips.
         if are_whole_artifacts && files[0].1.mode.is_some() {
             let response = request_zip(client, attempt, &files[0].1.name).await?;
-            zip = Some(Cutter::new(response.bytes_stream().map_err(io::Error::other).boxed()));
+            zip = Some(StreamSplitter::new(response.bytes_stream().map_err(io::Error::other).boxed()));
         }
         for (path, listed) in files {
             let mut file = PartialFile {
@@ -142,15 +142,16 @@ impl PartialFile<'_> {
         Ok(())
     }
 
-    async fn extract_from(&mut self, client: &Client, zip: &mut Cutter) -> Result<(), Failure> {
+    async fn extract_from(&mut self, client: &Client, zip: &mut StreamSplitter) -> Result<(), Failure> {
         let broken = |error: io::Error| match error.downcast() {
             Ok(error) => client.broken_connection(&error),
             Err(error) => client.bad_answer(format!("cannot read the zip: {error}")),
         };
-        let next = next_in_zip(zip).await.map_err(broken)?.filter(|(path, _)| *path == self.listed.path);
+        let next =
+            read_zip_entry_header(zip).await.map_err(broken)?.filter(|(path, _)| *path == self.listed.path);
         let (_, size) = next.ok_or_else(|| self.corruption_error("it is missing in the zip".to_owned()))?;
         while self.size < size {
-            self.write(&zip.at_most(size - self.size).await.map_err(broken)?)?;
+            self.write(&zip.read_up_to(size - self.size).await.map_err(broken)?)?;
         }
         Ok(())
     }

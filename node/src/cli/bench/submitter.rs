@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use super::workload::KeyedSubmit;
 use crate::cli::client::ApiRequest;
 use crate::cli::{Client, Failure};
-use api::dto::RunMade;
+use api::dto::CreatedRun;
 use api::operations::probes::Health;
 use api::operations::runs::{CancelRun, SubmitRun};
 use api::{Code, Problem};
@@ -191,7 +191,7 @@ async fn submit_over_http(client: &Client, keyed: &KeyedSubmit) -> Result<RunId,
     if !status.is_success() {
         return Err(read_error(status, response).await);
     }
-    let created: RunMade =
+    let created: CreatedRun =
         client.read(response).await.and_then(|reply| reply.parse()).map_err(|failure| no_answer(&failure))?;
     created.id.parse().map_err(|_| no_answer(&client.bad_answer(created.id)))
 }

@@ -110,7 +110,7 @@ impl LocalNode {
         let mut applied = store.applied();
         // The node announces its traits once the cluster has agreed on the release. Jobs depend on both.
         let is_ready =
-            |_: &_| store.state().release >= Release::present() && !store.state().traits.is_empty();
+            |_: &_| store.state().release >= Release::current() && !store.state().traits.is_empty();
         let ready = tokio::time::timeout(STARTUP_TIMEOUT, applied.wait_for(is_ready)).await;
         let path = dir.path().to_owned();
         let Ok(Ok(_)) = ready else {

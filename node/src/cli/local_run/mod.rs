@@ -210,7 +210,7 @@ async fn run_workflow(
         // Here the user has chosen the payload, so it may say which repository this is.
         let payload = workflow::contexts::payload(&event);
         let repository_field =
-            |path: &[&str]| workflow::contexts::of(&payload, &[&["repository"], path].concat());
+            |path: &[&str]| workflow::contexts::text_at(&payload, &[&["repository"], path].concat());
         let name = Some(repository_field(&["full_name"])).filter(|name| name.contains('/'));
         let repo = &name.and_then(|name| name.parse().ok()).unwrap_or_else(|| checkout.name.clone());
         let body = dto::PutRepo {

@@ -27,7 +27,7 @@ pub fn event(
     let mut event = match file {
         Some(file) => event_file::read(file)?.event,
         None if !inputs.is_empty() || (has(by_hand) && !has(push)) => dispatch_event(inputs, checkout),
-        None => Event::of(push),
+        None => Event::new(push),
     };
     if event.git_ref.is_empty() {
         event.git_ref = match event.kind {
@@ -63,7 +63,7 @@ fn dispatch_event(inputs: &[(String, String)], checkout: &Checkout) -> Event {
     let text = |(name, value): &(String, String)| (name.clone(), Value::String(value.clone()));
     let inputs: Map<_, _> = inputs.iter().map(text).collect();
     let payload = json!({ "inputs": inputs, "ref": checkout.git_ref, "workflow": checkout.workflow });
-    Event { payload: payload.to_string(), ..Event::of(EventKind::WorkflowDispatch) }
+    Event { payload: payload.to_string(), ..Event::new(EventKind::WorkflowDispatch) }
 }
 
 /// Adds the commit and its message to the event.

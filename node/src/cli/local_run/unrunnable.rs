@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use domain::{ClusterState, Hold, Job, JobForm, JobId, JobState, Node, Reason, RunId, Waits};
+use domain::{
+    ClusterState, HoldReason, Job, JobForm, JobId, JobState, Node, RunId, WaitExplainer, WaitReason,
+};
 
 /// The jobs of a run that this machine cannot run.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -25,7 +27,7 @@ impl UnrunnableJobs {
 pub fn find(state: &ClusterState, run: RunId) -> UnrunnableJobs {
     let mut stuck = UnrunnableJobs::default();
     let Some((_, node)) = state.nodes.iter().next() else { return stuck };
-    let waits = Waits::new(state, state.now);
+    let waits = WaitExplainer::new(state, state.now);
     let jobs = state.runs.get(&run).map_or(0, |run| run.jobs);
     for index in 0..jobs {
         let id = JobId { run, index };
@@ -36,7 +38,9 @@ pub fn find(state: &ClusterState, run: RunId) -> UnrunnableJobs {
                 stuck.has_runnable_jobs = true;
             }
             // Any other hold is caused by another job, which is counted separately.
-            (JobState::Held, _) => stuck.has_runnable_jobs |= state.hold(id) == Some(Hold::Backoff),
+            (JobState::Held, _) => {
+                stuck.has_runnable_jobs |= state.hold_reason(id) == Some(HoldReason::Backoff)
+            }
             _ => {}
         }
     }
@@ -71,15 +75,15 @@ fn missing_capacity(job: &Job, node: &Node) -> Option<String> {
 }
 
 /// Returns what the node lacks besides labels, CPUs and memory, or `None` if the job only has to wait.
-fn unmet_requirement(reason: Reason) -> Option<String> {
+fn unmet_requirement(reason: WaitReason) -> Option<String> {
     let (what, keys) = match reason {
-        Reason::NoMatch { expression } => {
+        WaitReason::NoMatch { expression } => {
             (format!("does not match `{expression}`"), "node.attributes or node.pool")
         }
-        Reason::Tainted { taint } => {
+        WaitReason::Tainted { taint } => {
             (format!("has the taint {taint:?}, which the job does not tolerate"), "node.taints")
         }
-        Reason::Lacking { what } => {
+        WaitReason::Lacking { what } => {
             (format!("does not offer enough {what}"), "node.disk_mib or node.devices")
         }
         _ => return None,

@@ -4,7 +4,7 @@
 
 use common::ansi::{Scanner, Token};
 
-use super::super::table::steers;
+use super::super::table::is_terminal_control;
 
 /// Longest colour sequence to accept.
 const MAX_COLOURS: usize = 64;
@@ -62,7 +62,11 @@ impl Screen {
     fn character(&mut self, c: char, out: &mut String) {
         self.scanner.advance(c, |token| match token {
             Token::Char(c) => {
-                out.push(if steers(c) && !matches!(c, '\n' | '\r' | '\t') { '\u{fffd}' } else { c });
+                out.push(if is_terminal_control(c) && !matches!(c, '\n' | '\r' | '\t') {
+                    '\u{fffd}'
+                } else {
+                    c
+                });
                 self.open = c != '\n';
             }
             Token::Csi { action: b'm', raw_params, .. } if raw_params.len() <= MAX_COLOURS => {

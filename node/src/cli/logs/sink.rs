@@ -13,7 +13,7 @@ use serde_json::json;
 use super::screen::Screen;
 use crate::cli::{Failure, output, table};
 use api::dto::StepEvent;
-use api::logs::text::{Stamps, timestamp};
+use api::logs::text::{LineTimestamper, timestamp};
 
 /// Receives the output of attempts, in order.
 pub trait Sink {
@@ -82,7 +82,7 @@ struct TextSink {
     screen: Option<RefCell<Screen>>,
     label: Rc<RefCell<String>>,
     now: Cell<Option<u64>>,
-    stamps: RefCell<Stamps>,
+    stamps: RefCell<LineTimestamper>,
     within_line: Cell<bool>,
     shows_steps: bool,
     /// The step that started last, and when.

@@ -21,7 +21,7 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
     let commit = run_view::short_commit(&head);
     let filter = ListRuns { commit: Some(head), ..ListRuns::default() };
     let started = Instant::now();
-    let mut found = resolve::find_runs(client, &filter, page::MAX).await?;
+    let mut found = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?;
     if found.is_empty() && is_unpushed(&git).await? {
         return Err(Failure::NotPushed { commit });
     }
@@ -32,7 +32,7 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
     }
     while is_push_missing(&found, branch.as_deref()) && started.elapsed() < wait {
         tokio::time::sleep(POLL_INTERVAL).await;
-        found = resolve::find_runs(client, &filter, page::MAX).await?;
+        found = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?;
     }
     if found.is_empty() {
         return Err(Failure::NotBuilt { commit, seconds: wait.as_secs() });

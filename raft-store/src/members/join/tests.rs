@@ -15,8 +15,8 @@ async fn member(dir: &std::path::Path) -> Result<Alone> {
     Alone::begun(dir).await
 }
 
-async fn ticket(alone: &Alone, number: u8) -> Result<Ticket> {
-    let ticket = Ticket::new([number; 32], alone.mine.ca_fingerprint(), [alone.addr.clone()]);
+async fn ticket(alone: &Alone, number: u8) -> Result<JoinTicket> {
+    let ticket = JoinTicket::new([number; 32], alone.mine.ca_fingerprint(), [alone.addr.clone()]);
     let expires_at = alone.store.state().now.plus_millis(60_000);
     let id = TokenId(u128::from(number));
     let made =
@@ -25,9 +25,14 @@ async fn ticket(alone: &Alone, number: u8) -> Result<Ticket> {
     Ok(ticket)
 }
 
-fn newcomer(node: u64, name: &str) -> Result<Newcomer> {
+fn newcomer(node: u64, name: &str) -> Result<JoiningNode> {
     let csr_pem = ca::request(&name.parse()?)?.csr_pem;
-    Ok(Newcomer { node: NodeId(node), name: name.parse()?, cluster_addr: "127.0.0.1:1".to_owned(), csr_pem })
+    Ok(JoiningNode {
+        node: NodeId(node),
+        name: name.parse()?,
+        cluster_addr: "127.0.0.1:1".to_owned(),
+        csr_pem,
+    })
 }
 
 /// Sends the bytes of one frame as they are.
@@ -80,7 +85,7 @@ async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone
     ticket.join(&first).await?;
     // Repeat the join, as after a lost reply.
     ticket.join(&first).await?;
-    let other_key = Newcomer { csr_pem: second.csr_pem.clone(), ..first.clone() };
+    let other_key = JoiningNode { csr_pem: second.csr_pem.clone(), ..first.clone() };
     for refused in [&second, &other_key] {
         match ticket.join(refused).await {
             Err(JoinError::Refused(why)) => assert!(why.contains("used already"), "{why}"),
@@ -94,7 +99,7 @@ async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone
     }
     // An invalid request admits nobody and does not use up the token.
     let ticket = self::ticket(&alone, 2).await?;
-    let none = Newcomer { csr_pem: "no request".to_owned(), ..second.clone() };
+    let none = JoiningNode { csr_pem: "no request".to_owned(), ..second.clone() };
     assert!(matches!(ticket.join(&none).await, Err(JoinError::Refused(_))));
     assert!(!alone.store.state().admitted.contains(&none.node));
     ticket.join(&second).await?;
@@ -106,8 +111,8 @@ async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone
 async fn join_reports_a_foreign_ca_and_an_unreachable_member() -> Result {
     let (here, there) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (alone, other) = (member(here.path()).await?, member(there.path()).await?);
-    let foreign = Ticket::new([1; 32], other.mine.ca_fingerprint(), [alone.addr.clone()]);
-    let nobody = Ticket::new([1; 32], alone.mine.ca_fingerprint(), ["127.0.0.1:1".to_owned()]);
+    let foreign = JoinTicket::new([1; 32], other.mine.ca_fingerprint(), [alone.addr.clone()]);
+    let nobody = JoinTicket::new([1; 32], alone.mine.ca_fingerprint(), ["127.0.0.1:1".to_owned()]);
     for ticket in [foreign, nobody] {
         match ticket.join(&newcomer(1, "one")?).await {
             Err(JoinError::Unavailable(why)) => assert!(why.contains("127.0.0.1"), "{why}"),

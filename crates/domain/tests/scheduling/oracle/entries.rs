@@ -65,7 +65,7 @@ impl Oracle {
         for (id, job) in placed {
             assert!(suits(after, job.node, job), "{id} is on a node that does not suit it");
             assert!(census.has_room(after, job.node, job, true), "{id} exceeds the capacity of its node");
-            let (devices, offered) = (devices_of(id), &after.traits_of(job.node).devices);
+            let (devices, offered) = (devices_of(id), &after.node_properties(job.node).devices);
             assert_eq!(devices.len() as u16, job.requirements().devices.get(GPU).copied().unwrap_or(0));
             assert!(devices.iter().all(|(kind, device)| offered[kind].contains(device)));
             seen.note(Fact::Placement);

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{Absence, ClusterState, JobId, JobState, NodeId, Plan, Reason, Scope, Timestamp, Waits, limits};
+use domain::{
+    ClusterState, JobId, JobState, NodeId, Plan, Scope, Timestamp, Unavailability, WaitExplainer, WaitReason,
+    limits,
+};
 
 use super::rules::{Room, job, limits_of, scopes_of, share_of, suits, turn_of};
 use super::{Census, Oracle, count_of};
@@ -66,7 +69,11 @@ impl Oracle {
             seen.note(Fact::PreemptionWithReservation);
         }
         let absent = state.nodes.iter().filter(|(id, _)| !candidates.contains(id));
-        let waits = Waits::with_absences(state, now, absent.map(|(id, _)| (*id, Absence::Silent)).collect());
+        let waits = WaitExplainer::with_absences(
+            state,
+            now,
+            absent.map(|(id, _)| (*id, Unavailability::Silent)).collect(),
+        );
         let waiting =
             state.jobs.iter().filter(|(id, job)| job.state == JobState::Queued && !placed.contains(id));
         for (id, job) in waiting.step_by(1 + state.queue.len() * state.nodes.len() / MOST_PAIRS) {
@@ -153,7 +160,7 @@ impl Outlook<'_> {
     }
 
     /// The planner has nothing left to do, so the job must fit nowhere, and its explanation must say why.
-    fn judge_wait(&self, id: JobId, why: Option<Reason>) -> Fact {
+    fn judge_wait(&self, id: JobId, why: Option<WaitReason>) -> Fact {
         let (state, own, reserved) = (self.state, job(self.state, id), self.reserved.get(&id));
         let mut suitable =
             state.nodes.iter().map(|(node, _)| node).filter(|node| suits(state, **node, own)).peekable();
@@ -173,10 +180,10 @@ impl Outlook<'_> {
         };
         let explained = match why {
             None => panic!("{id} waits without a reason"),
-            Some(Reason::Unavailable) => Fact::WaitsForCandidate,
-            Some(Reason::Limit { .. }) => Fact::WaitsForLimit,
-            Some(Reason::Reserved { .. }) => Fact::WaitsWithReservation,
-            Some(Reason::Full) => Fact::WaitsForRoom,
+            Some(WaitReason::Unavailable) => Fact::WaitsForCandidate,
+            Some(WaitReason::Limit { .. }) => Fact::WaitsForLimit,
+            Some(WaitReason::Reserved { .. }) => Fact::WaitsWithReservation,
+            Some(WaitReason::Full) => Fact::WaitsForRoom,
             Some(_) => Fact::WaitsForNode,
         };
         assert_eq!(explained, found, "the explanation of {id} is wrong: {why:?}");

@@ -2,14 +2,14 @@
 
 use std::array;
 
-use domain::{ClusterState, Job, JobId, Limits, NodeId, NodeTraits, Run, Scope};
+use domain::{ClusterState, Job, JobId, Limits, NodeId, NodeProperties, Run, Scope};
 
 use crate::scheduling::SECOND;
 
 /// The only kind of device.
 pub const GPU: &str = "gpu";
 
-type Meaning = fn(&NodeTraits) -> bool;
+type Meaning = fn(&NodeProperties) -> bool;
 
 pub const EXPRESSIONS: [(&str, Meaning); 3] = [
     ("zone == a", |node| has(node, "zone", "a")),
@@ -17,7 +17,7 @@ pub const EXPRESSIONS: [(&str, Meaning); 3] = [
     ("pool == big || zone == b", |node| node.pool == "big" || has(node, "zone", "b")),
 ];
 
-fn has(node: &NodeTraits, name: &str, value: &str) -> bool {
+fn has(node: &NodeProperties, name: &str, value: &str) -> bool {
     node.attributes.get(name).is_some_and(|own| own == value)
 }
 
@@ -36,7 +36,8 @@ impl Room {
     }
 
     pub fn of_node(state: &ClusterState, id: NodeId) -> Self {
-        let (capacity, traits) = (state.nodes.get(&id).expect("a known node").capacity, state.traits_of(id));
+        let (capacity, traits) =
+            (state.nodes.get(&id).expect("a known node").capacity, state.node_properties(id));
         let (size, gpus) = (capacity.resources, traits.devices.get(GPU).map_or(0, |ids| ids.len() as u32));
         Self([capacity.slots.into(), size.cpu_millis, size.memory_mib, traits.disk_mib, gpus])
     }
@@ -65,7 +66,7 @@ fn run(state: &ClusterState, id: JobId) -> &Run {
 
 /// Whether the node could take the job if it were idle.
 pub fn suits(state: &ClusterState, id: NodeId, job: &Job) -> bool {
-    let (node, traits) = (state.nodes.get(&id).expect("a known node"), state.traits_of(id));
+    let (node, traits) = (state.nodes.get(&id).expect("a known node"), state.node_properties(id));
     let is_true = |text: String| EXPRESSIONS.iter().any(|(known, meaning)| *known == text && meaning(traits));
     !node.lost
         && !node.drain

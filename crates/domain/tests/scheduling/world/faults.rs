@@ -109,7 +109,7 @@ impl World {
             5 => {
                 let drain = self.log.state.nodes.get(&node).is_some_and(|node| !node.drain);
                 self.log.try_apply(
-                    Command::from(domain::SetDrain { node, drain, until: None, life: None }),
+                    Command::from(domain::SetDrain { node, drain, until: None, boot: None }),
                     Fact::Drain,
                 );
             }
@@ -140,6 +140,6 @@ impl World {
             used_at: now,
             trust: None.into(),
         };
-        self.log.try_apply(Command::from(domain::PutCache { repo, entry, most_bytes: 2 }), Fact::CacheSaved);
+        self.log.try_apply(Command::from(domain::PutCache { repo, entry, max_bytes: 2 }), Fact::CacheSaved);
     }
 }

@@ -3,7 +3,10 @@
 use std::mem;
 use std::time::Duration;
 
-use domain::{BootId, Command, Correction, Effect, LeaseTable, LogIndex, NodeId, Plan, Planner, Unheld};
+use domain::{
+    BootId, Command, Correction, Effect, LeaseTable, LogIndex, NodeId, Plan, Planner,
+    UnacknowledgedPlacements,
+};
 
 use super::{Event, INTERVAL, LEASE, World};
 use crate::scheduling::SECOND;
@@ -17,7 +20,7 @@ pub struct Leader {
     /// How far its wall clock is ahead.
     pub skew: u64,
     pub leases: LeaseTable,
-    unheld: Unheld,
+    unheld: UnacknowledgedPlacements,
     pub planner: Planner,
     is_planning: bool,
 }
@@ -91,8 +94,11 @@ impl World {
                     self.tell(node, Correction::Cancel(attempt, fence))
                 }
                 _ => {
-                    let rest =
-                        self.leader.leases.notice(&self.log.state, &effect, self.leader.clock(self.now));
+                    let rest = self.leader.leases.observe_effect(
+                        &self.log.state,
+                        &effect,
+                        self.leader.clock(self.now),
+                    );
                     self.log.seen.note_if(rest.is_some(), Fact::Rest);
                 }
             }
@@ -111,14 +117,14 @@ impl World {
             self.within(INTERVAL, Event::Lose { term: self.leader.term, node, boot });
         }
         let heartbeats = self.leader.leases.heartbeats();
-        for (node, attempt, fence) in self.leader.unheld.look(now, ACKNOWLEDGE, &state, &heartbeats) {
+        for (node, attempt, fence) in self.leader.unheld.find_overdue(now, ACKNOWLEDGE, &state, &heartbeats) {
             self.log.try_apply(
                 Command::from(domain::Unplace { attempt, fence, reason: String::new() }),
                 Fact::TakenBack,
             );
-            self.leader.leases.rest(node, now);
+            self.leader.leases.start_cooldown(node, now);
         }
-        for end in self.leader.leases.stranded(&state, now) {
+        for end in self.leader.leases.stranded_reservations(&state, now) {
             self.log.try_apply(end.into(), Fact::ReservationEnded);
         }
         for heartbeat in heartbeats {

@@ -168,7 +168,7 @@ impl World {
                 node: *node,
                 drain: false,
                 until: None,
-                life: None,
+                boot: None,
             }));
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use domain::{
     AnnounceTraits, AttemptId, AttemptReport, BootId, Command, Correction, Fence, FreeSlot, Heartbeat,
-    Holding, JobState, NodeFacts, NodeId, NodeTraits, NotRenewed, Outcome, Progress,
+    HeldAttempt, JobState, NodeId, NodeProperties, NodeRegistration, Outcome, Progress, RenewError,
 };
 
 use super::{Event, INTERVAL, World};
@@ -13,8 +13,8 @@ use crate::scheduling::seen::Fact;
 use crate::scheduling::{MINUTE, SECOND};
 
 pub struct Runner {
-    pub facts: NodeFacts,
-    pub traits: Arc<NodeTraits>,
+    pub facts: NodeRegistration,
+    pub traits: Arc<NodeProperties>,
     is_registered: bool,
     /// The end of its lease.
     pub deadline: u64,
@@ -83,7 +83,7 @@ impl Runner {
     /// The node may come back with other labels and another size.
     pub fn crash(&mut self, world: &mut World, until: u64) {
         let facts = if world.draw.one_in(2) { world.draw.node(self.facts.node) } else { self.facts.clone() };
-        self.facts = NodeFacts { boot: BootId(self.facts.boot.0 + 1), ..facts };
+        self.facts = NodeRegistration { boot: BootId(self.facts.boot.0 + 1), ..facts };
         (self.is_registered, self.deadline, self.down_until) = (false, 0, until);
         self.held.clear();
     }
@@ -107,7 +107,7 @@ impl Runner {
     }
 
     fn renew(&mut self, world: &mut World) {
-        let (NodeFacts { node, boot, capacity, .. }, now) = (&self.facts, world.now);
+        let (NodeRegistration { node, boot, capacity, .. }, now) = (&self.facts, world.now);
         let (leader, state) = match &mut world.deposed {
             _ if self.is_connected(now) => (&mut world.leader, &world.log.state),
             Some((leader, state)) => (leader, &*state),
@@ -117,8 +117,11 @@ impl Runner {
             self.is_registered = false;
             return;
         }
-        let holdings =
-            self.held.iter().map(|(id, held)| Holding { job: id.job, number: id.number, fence: held.fence });
+        let holdings = self.held.iter().map(|(id, held)| HeldAttempt {
+            job: id.job,
+            number: id.number,
+            fence: held.fence,
+        });
         let slots = if (self.full_until..self.deadline).contains(&now) {
             capacity.slots.saturating_sub(self.held.len() as u16)
         } else {
@@ -127,7 +130,7 @@ impl Runner {
         let heartbeat = Heartbeat {
             node: *node,
             boot: *boot,
-            heard: leader.clock(now),
+            received_at: leader.clock(now),
             holdings: holdings.collect(),
             slots,
         };
@@ -136,11 +139,11 @@ impl Runner {
                 self.deadline = self.deadline.max(now + granted.as_millis() as u64);
                 world.log.seen.note_if(!self.is_connected(now), Fact::LeaseFromDeposedLeader);
             }
-            Err(NotRenewed::Expired) => {
+            Err(RenewError::Expired) => {
                 self.is_registered = false;
                 world.log.seen.note(Fact::ExpiredLeaseRefused);
             }
-            Err(NotRenewed::NotLeader) => world.log.seen.note(Fact::DeposedLeaderRefused),
+            Err(RenewError::NotLeader) => world.log.seen.note(Fact::DeposedLeaderRefused),
         }
     }
 

@@ -12,7 +12,7 @@ impl World {
         let until = (drain && one.b.is_multiple_of(2)).then(|| Timestamp(self.clock + one.a % 40));
         let boot = self.boots.get(&node).copied().ok_or("it never registered")?;
         let life = one.b.is_multiple_of(5).then_some(boot);
-        match self.apply(domain::SetDrain { node, drain, until, life })? {
+        match self.apply(domain::SetDrain { node, drain, until, boot: life })? {
             Reply::Done => {}
             other => return Err(format!("a drain was answered {other:?}")),
         }
@@ -22,8 +22,8 @@ impl World {
         }
         // Contradictory drains are refused.
         let (until, earlier) = (Some(Timestamp(1)), domain::BootId(u64::MAX));
-        let never = self.apply(domain::SetDrain { node, drain, until, life: None })?;
-        let late = self.apply(domain::SetDrain { node, drain: true, until: None, life: Some(earlier) })?;
+        let never = self.apply(domain::SetDrain { node, drain, until, boot: None })?;
+        let late = self.apply(domain::SetDrain { node, drain: true, until: None, boot: Some(earlier) })?;
         match (&never, &late) {
             (Reply::Refused(Refusal::Invalid { .. }), Reply::Refused(Refusal::WrongState { .. })) => Ok(()),
             other => Err(format!("drains that make no sense were answered {other:?}")),

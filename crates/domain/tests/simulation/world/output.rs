@@ -52,7 +52,7 @@ impl World {
                     used_at,
                     trust: None.into(),
                 };
-                Command::from(domain::PutCache { repo: REPO, entry, most_bytes: 20 })
+                Command::from(domain::PutCache { repo: REPO, entry, max_bytes: 20 })
             }
             _ => {
                 let mut what = Progress::finished(Outcome::Succeeded, "");
@@ -63,8 +63,8 @@ impl World {
                 FinishAttempt { report, log, copies, warning: "late".to_owned() }.into()
             }
         };
-        if self.state.knows(&command).is_ok() && self.apply(command)? == Reply::Done {
-            self.seen.output += u64::from(self.state.keeps_copies());
+        if self.state.check_release(&command).is_ok() && self.apply(command)? == Reply::Done {
+            self.seen.output += u64::from(self.state.replicates_blobs());
         }
         Ok(())
     }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, Entry, Event, EventKind, Fence,
-    NodeFacts, NodeId, Placement, Progress, Reply, Resources, RunId, Sealed, Timestamp,
+    AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, Entry, Event, EventKind, Fence, NodeId,
+    NodeRegistration, Placement, Progress, Reply, Resources, RunId, Sealed, Timestamp,
 };
-use workflow::Occasion;
+use workflow::ExpansionInput;
 use workflow::model::Files;
 
 use super::*;
-use crate::mint::Mint;
+use crate::run_factory::RunFactory;
 
 const NODE: NodeId = NodeId(1);
 const REPO: RepoId = RepoId(1);
@@ -41,7 +41,7 @@ impl Cluster {
     /// Creates a run from one workflow file and another one that it calls.
     fn of(caller: &str, called: &'static str) -> Self {
         let mut cluster = Self { state: ClusterState::default(), index: 0, run: RunId(0) };
-        cluster.done(Command::RegisterNode(NodeFacts {
+        cluster.done(Command::RegisterNode(NodeRegistration {
             node: NODE,
             name: "n".parse().expect("a good name"),
             boot: BootId(1),
@@ -63,13 +63,13 @@ impl Cluster {
         let (repo, name, value) = (REPO, "V".to_owned(), "of the repository".to_owned());
         cluster.done(domain::PutVariable { repo, name, value }.into());
         let git_ref = "refs/heads/main".to_owned();
-        let event = Event { git_ref: git_ref.clone(), ..Event::of(EventKind::Push) };
-        let (facts, changed) = (Facts::default(), || None);
+        let event = Event { git_ref: git_ref.clone(), ..Event::new(EventKind::Push) };
+        let (facts, changed) = (RunFacts::default(), || None);
         let files = Called(called);
         let occasion =
-            Occasion { event: &event, only_path: "", facts: &facts, files: &files, changed: &changed };
+            ExpansionInput { event: &event, only_path: "", facts: &facts, files: &files, changed: &changed };
         let file = ("ci.yml".to_owned(), caller.as_bytes().to_vec());
-        let runs = workflow::expand(&[file], &occasion, &mut Mint { release: domain::Release::SECOND });
+        let runs = workflow::expand(&[file], &occasion, &mut RunFactory { release: domain::Release::SECOND });
         assert_eq!(runs[0].error, None);
         cluster.run = runs[0].id;
         let (delivery, key, only_path) = (DeliveryId(1), "k".to_owned(), String::new());
@@ -115,7 +115,7 @@ impl Cluster {
 
     /// The value at a path in a job's `needs`.
     fn seen(&self, key: &str, path: &[&str]) -> String {
-        workflow::contexts::of(&context(&self.state, self.job(key)).expect("small outputs"), path)
+        workflow::contexts::text_at(&context(&self.state, self.job(key)).expect("small outputs"), path)
     }
 }
 
@@ -151,7 +151,7 @@ fn outputs_of_called_workflows_cannot_multiply_a_long_text() {
         let expressions = (0..count).map(|n| (format!("o{n}"), "${{ inputs.a }}".to_owned())).collect();
         let outputs = Outputs::Call { expressions, contexts: contexts.clone(), jobs: Vec::new() };
         let needs = Needs(vec![NeededJob { name: "c".to_owned(), result: None, outputs }]);
-        needs.evaluate(&Event::of(EventKind::Push), &Facts::default()).map(drop)
+        needs.evaluate(&Event::new(EventKind::Push), &RunFacts::default()).map(drop)
     };
     assert_eq!(needs(250), Ok(()));
     assert_eq!(needs(300), Err("needs: the outputs of called workflows take more than 16 MiB".to_owned()));

@@ -13,8 +13,8 @@ use crate::expand::needs::visit_expressions;
 use crate::expand::{Spec, evaluate_concurrency, inputs};
 use crate::expression::{Object, Value, Visit};
 use crate::file_cache::{FileTracker, qualify_uses};
-use crate::model::{Call, Pinned, Secrets, Work, Workflow};
-use crate::remote::{Remote, directory_of};
+use crate::model::{Call, PinResult, Secrets, Work, Workflow};
+use crate::remote::{Remote, local_directory};
 use crate::template::{Content, Template};
 use crate::variants::Variant;
 
@@ -35,14 +35,14 @@ impl RunBuilder<'_> {
         if scope.depth >= MAX_LEVELS {
             return Err(at(format!("workflow calls are nested more than {MAX_LEVELS} levels deep")));
         }
-        if Remote::parse(uses).is_some_and(|remote| self.files.pin(&remote) == Pinned::Unknown) {
+        if Remote::parse(uses).is_some_and(|remote| self.files.pin(&remote) == PinResult::Unknown) {
             // The file is only planned here, so the call stays a group without members.
             let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
             let new = &mut self.jobs[index];
             (new.form, new.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
             return Ok(());
         }
-        let path = directory_of(uses).unwrap_or_else(|| uses.clone().into_owned());
+        let path = local_directory(uses).unwrap_or_else(|| uses.clone().into_owned());
         let called = self.load_called_workflow(uses, &path);
         let called = called.as_ref().as_ref().map_err(|why| at(why.clone()))?;
         let bytes = self.files.file(uses).unwrap_or_default();
@@ -140,7 +140,7 @@ fn passed_secrets(call: &Call, caller: &Object) -> Option<Value> {
     match &call.secrets {
         Secrets::Inherit => caller.get("secrets").cloned(),
         Secrets::Nothing => Some(Value::Object(Arc::default())),
-        Secrets::Given(passed) => {
+        Secrets::Explicit(passed) => {
             let mut named = HashSet::new();
             visit_expressions(passed, &mut |expression| {
                 expression.visit(&mut |seen| {

@@ -18,7 +18,7 @@ use super::{ContainerId, Device, Error, Exit, Lease, Mount};
 
 /// The role of a container in its attempt.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum ContainerRole {
     /// The job's own container, in which its steps run.
     Job,
     /// Has the service's name.
@@ -29,7 +29,7 @@ pub enum Part {
     Engine,
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for ContainerRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Job => f.write_str("job"),
@@ -40,7 +40,7 @@ impl fmt::Display for Part {
     }
 }
 
-impl FromStr for Part {
+impl FromStr for ContainerRole {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -56,7 +56,7 @@ impl FromStr for Part {
 
 /// Optional settings of a container, besides its image and limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Extras {
+pub struct ContainerExtras {
     pub options: ContainerOptions,
     pub volumes: Vec<Volume>,
     pub devices: BTreeSet<Device>,
@@ -91,7 +91,7 @@ impl Volume {
 
     /// Maps the volume that a workflow names to the one that this scope may use.
     #[must_use]
-    pub fn within(self, scope: VolumeScope) -> Self {
+    pub fn scoped_to(self, scope: VolumeScope) -> Self {
         let name = self.name.and_then(|(repo, name)| match scope {
             VolumeScope::Job => None,
             // Before release 0.3, every branch could write to the volumes with the plain names.
@@ -160,7 +160,7 @@ impl Volume {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ServicePort {
     /// The port that the service listens on.
-    pub own: u16,
+    pub container: u16,
     /// The port on the job's machine, if the workflow file names one.
     pub host: Option<u16>,
     pub udp: bool,
@@ -182,8 +182,8 @@ impl FromStr for ServicePort {
         };
         let number = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0).ok_or_else(refused);
         match ports.split_once(':') {
-            None => Ok(Self { own: number(ports)?, host: None, udp }),
-            Some((host, own)) => Ok(Self { own: number(own)?, host: Some(number(host)?), udp }),
+            None => Ok(Self { container: number(ports)?, host: None, udp }),
+            Some((host, own)) => Ok(Self { container: number(own)?, host: Some(number(host)?), udp }),
         }
     }
 }
@@ -192,18 +192,18 @@ impl FromStr for ServicePort {
 ///
 /// # Errors
 /// [`Error::NotAllowed`].
-pub fn service_name(text: &str) -> Result<String, Error> {
+pub fn parse_service_name(text: &str) -> Result<String, Error> {
     let why = format!(
         "{text:?} must have 1 to 63 letters, digits, '-', '_' and '.', and begin with a letter, a digit or '_'"
     );
-    options::host(text).ok_or(Error::NotAllowed { action: "name a service", why })
+    options::parse_host_name(text).ok_or(Error::NotAllowed { action: "name a service", why })
 }
 
 #[derive(Debug, Clone)]
-pub struct BesideSpec {
+pub struct SidecarSpec {
     pub attempt: AttemptId,
     pub fence: Fence,
-    pub part: Part,
+    pub part: ContainerRole,
     pub image: String,
     /// The attempt's permit file. The init's guard in the container obeys it.
     pub permit: PathBuf,
@@ -223,27 +223,27 @@ pub struct BesideSpec {
     /// Decides which network the container joins.
     pub slot: u16,
     /// Options, volumes and devices that a workflow file asks for.
-    pub extras: Extras,
+    pub extras: ContainerExtras,
     /// The container starts only while this lease holds.
     pub lease: Lease,
 }
 
 /// The state of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum ServiceHealth {
     /// Running, but its health is not known yet.
     Starting,
     /// Running, and healthy or without a health check.
-    Well,
+    Healthy,
     /// Its health check fails. Has the check's last output.
-    Unwell(String),
+    Unhealthy(String),
     Ended(Exit),
 }
 
 pub type Bytestream = BoxStream<'static, Result<Bytes, Error>>;
 
 /// Runs services and container steps, and copies files out of and into all containers of an attempt.
-pub trait Beside: Send + Sync {
+pub trait SidecarExecutor: Send + Sync {
     /// Makes sure that an image is here. With credentials, it is pulled every time, because the image that is
     /// here may have been pulled with someone else's.
     fn ensure_image_as<'a>(
@@ -253,44 +253,44 @@ pub trait Beside: Send + Sync {
     ) -> BoxFuture<'a, Result<(), Error>>;
     /// Creates and starts a container. With `attach`, the stream has its output from the first byte. If the
     /// container was started before, the stream has only what the engine has kept.
-    fn start_beside(
+    fn start_sidecar(
         &self,
-        spec: BesideSpec,
+        spec: SidecarSpec,
         attach: bool,
     ) -> BoxFuture<'_, Result<(ContainerId, Bytestream), Error>>;
     /// Starts a Docker engine for one job, and returns when it answers at the file `socket`. Whoever can use it is in
     /// effect root on this machine.
     fn start_engine<'a>(
         &'a self,
-        spec: BesideSpec,
+        spec: SidecarSpec,
         socket: &'a str,
     ) -> BoxFuture<'a, Result<ContainerId, Error>>;
     /// Makes this process's user the owner of these directories of a job's engine, so that they can be removed.
-    fn give_back<'a>(
+    fn reclaim_ownership<'a>(
         &'a self,
         id: &'a ContainerId,
         directories: &'a [&'a str],
     ) -> BoxFuture<'a, Result<(), Error>>;
     /// The names that the engine uses for a container of an attempt and for its network.
-    fn called(&self, attempt: AttemptId, part: &Part, slot: u16) -> Called;
-    fn standing<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<Standing, Error>>;
+    fn names(&self, attempt: AttemptId, part: &ContainerRole, slot: u16) -> ContainerNames;
+    fn service_health<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ServiceHealth, Error>>;
     /// The container's address on the job's network. None after it has ended.
     fn address<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<Option<IpAddr>, Error>>;
     /// The last lines of the container's output.
     fn last_output<'a>(&'a self, id: &'a ContainerId, lines: u32) -> BoxFuture<'a, Result<Vec<u8>, Error>>;
     /// A tar archive of an absolute path in a container. None if the path does not exist.
-    fn take<'a>(
+    fn download<'a>(
         &'a self,
         id: &'a ContainerId,
         path: &'a str,
     ) -> BoxFuture<'a, Result<Option<Bytestream>, Error>>;
     /// Unpacks a tar archive at the root of a container.
-    fn give<'a>(
+    fn upload<'a>(
         &'a self,
         id: &'a ContainerId,
         tar: BoxStream<'static, std::io::Result<Bytes>>,
     ) -> BoxFuture<'a, Result<(), Error>>;
-    fn made_with<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<MadeWith, Error>>;
+    fn settings<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ContainerSettings, Error>>;
     /// Removes images and volumes that this node created, least recently used first, while they exceed the budget or
     /// the disk is low. Calls `removed` for each. Keeps those in use, the images in `needed` and the configured
     /// images.
@@ -327,14 +327,14 @@ pub trait Beside: Send + Sync {
 
 /// Names that the engine accepts in place of ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Called {
+pub struct ContainerNames {
     pub id: String,
     pub network: String,
 }
 
 /// The settings that a container was created with.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MadeWith {
+pub struct ContainerSettings {
     pub env: Vec<(String, String)>,
     /// Name or number, or `USER:GROUP`. Empty for root.
     pub user: String,
@@ -346,11 +346,16 @@ mod tests {
 
     #[test]
     fn part_is_restored_from_its_label() {
-        for part in [Part::Job, Part::Service("my-db_1".to_owned()), Part::Step(65535), Part::Engine] {
+        for part in [
+            ContainerRole::Job,
+            ContainerRole::Service("my-db_1".to_owned()),
+            ContainerRole::Step(65535),
+            ContainerRole::Engine,
+        ] {
             assert_eq!(part.to_string().parse(), Ok(part));
         }
         for bad in ["", "step:", "step:x", "other:1"] {
-            assert_eq!(bad.parse::<Part>(), Err(()), "{bad}");
+            assert_eq!(bad.parse::<ContainerRole>(), Err(()), "{bad}");
         }
     }
 
@@ -397,9 +402,9 @@ mod tests {
     #[test]
     fn ports_are_those_of_the_service() -> Result<(), Error> {
         let port = |text: &str| text.parse::<ServicePort>();
-        assert_eq!(port("80")?, ServicePort { own: 80, host: None, udp: false });
-        assert_eq!(port("8080:80/tcp")?, ServicePort { own: 80, host: Some(8080), udp: false });
-        assert_eq!(port("53/udp")?, ServicePort { own: 53, host: None, udp: true });
+        assert_eq!(port("80")?, ServicePort { container: 80, host: None, udp: false });
+        assert_eq!(port("8080:80/tcp")?, ServicePort { container: 80, host: Some(8080), udp: false });
+        assert_eq!(port("53/udp")?, ServicePort { container: 53, host: None, udp: true });
         for bad in ["", "0", "x", "80:", ":80", "0:80", "127.0.0.1:80:80", "80/sctp", "65536", "80-90"] {
             assert!(port(bad).is_err(), "{bad}");
         }

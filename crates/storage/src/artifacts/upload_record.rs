@@ -14,7 +14,7 @@ use super::Error;
 /// The file's name in the attempt's directory, where the job cannot write.
 pub const FILE: &str = "uploaded";
 
-pub fn remember(attempt: &Path, uploads: &[Artifact]) -> Result<(), Error> {
+pub fn record_uploads(attempt: &Path, uploads: &[Artifact]) -> Result<(), Error> {
     let path = attempt.join(FILE);
     let io = |source| Error::Io { path: path.display().to_string(), action: "write", source };
     let lines: String = uploads.iter().map(|artifact| hex::encode(artifact.digest) + "\n").collect();
@@ -24,7 +24,7 @@ pub fn remember(attempt: &Path, uploads: &[Artifact]) -> Result<(), Error> {
 }
 
 /// The digests remembered for all attempts below `attempts`.
-pub fn remembered(attempts: &Path) -> io::Result<BTreeSet<[u8; 32]>> {
+pub fn recorded_uploads(attempts: &Path) -> io::Result<BTreeSet<[u8; 32]>> {
     let entries = match fs::read_dir(attempts) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
         entries => entries?,
@@ -53,15 +53,15 @@ mod tests {
     #[test]
     fn uploaded_blobs_are_remembered_for_all_attempts() -> Result<(), Box<dyn std::error::Error>> {
         let dir = tempfile::tempdir()?;
-        assert!(remembered(&dir.path().join("none"))?.is_empty());
+        assert!(recorded_uploads(&dir.path().join("none"))?.is_empty());
         fs::create_dir_all(dir.path().join("a"))?;
         fs::create_dir_all(dir.path().join("b"))?;
         fs::write(dir.path().join("stray"), "")?;
         let uploads = |n| Artifact { name: "x".to_owned(), path: "y".to_owned(), size: 1, digest: [n; 32] };
-        remember(&dir.path().join("a"), &[uploads(1), uploads(2)])?;
-        remember(&dir.path().join("a"), &[uploads(3)])?;
+        record_uploads(&dir.path().join("a"), &[uploads(1), uploads(2)])?;
+        record_uploads(&dir.path().join("a"), &[uploads(3)])?;
         fs::OpenOptions::new().append(true).open(dir.path().join("a").join(FILE))?.write_all(b"0404")?;
-        assert_eq!(remembered(dir.path())?, BTreeSet::from([[1; 32], [2; 32], [3; 32]]));
+        assert_eq!(recorded_uploads(dir.path())?, BTreeSet::from([[1; 32], [2; 32], [3; 32]]));
         Ok(())
     }
 }

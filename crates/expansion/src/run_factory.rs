@@ -3,18 +3,18 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use domain::{Action, LateAction, Release, RunId, StepSpec};
+use domain::{Action, DeferredAction, Release, RunId, StepSpec};
 use workflow::Spec;
 
 use crate::clock;
 
 #[derive(Debug, Clone, Copy)]
-pub struct Mint {
+pub struct RunFactory {
     /// The release that the cluster has agreed on. Its nodes must be able to read the specifications.
     pub release: Release,
 }
 
-impl workflow::Mint for Mint {
+impl workflow::Mint for RunFactory {
     fn run_id(&mut self) -> RunId {
         // The runs of one delivery are made within a millisecond, and their numeric forms must differ.
         static LAST: Mutex<RunId> = Mutex::new(RunId(0));
@@ -52,7 +52,7 @@ impl workflow::Mint for Mint {
 fn for_earlier_release(steps: &mut [StepSpec]) -> Result<(), String> {
     let needed = Release::THIRD;
     for step in steps {
-        if let Some(LateAction::InWorkspace { path, digest: None, .. }) = step.late.take().as_deref() {
+        if let Some(DeferredAction::InWorkspace { path, digest: None, .. }) = step.late.take().as_deref() {
             let why = format!("reading it from the workspace needs release {needed} on every node");
             return Err(format!("there is no action.yml in {path:?} at this commit, and {why}"));
         }
