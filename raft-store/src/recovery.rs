@@ -169,7 +169,7 @@ impl Recovery {
         // Continue after one more entry, which no other log has.
         let last = LogId { index: self.last.index + 1, ..self.last };
         let mut state = (*self.machine.view().current().state).clone();
-        state.recover((last.index, at), cluster, self.node, &others);
+        state.recover(last.index, at, cluster, self.node, &others);
         let data_dir = &self.data_dir;
         if joined_cluster(data_dir).map_err(failed(data_dir, "cannot read the mark"))?.is_some() {
             mark_joined(data_dir, cluster).map_err(failed(data_dir, "cannot write the mark"))?;

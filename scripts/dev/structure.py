@@ -18,6 +18,10 @@ Graph = dict[Module, set[Module]]
 USE = re.compile(r"^\s*(pub(?:\([^)]*\))? )?use ([^;]+);", re.MULTILINE)
 
 
+def product_crates() -> list[Path]:
+    return [ROOT / "node", ROOT / "actors", ROOT / "raft-store", *sorted((ROOT / "crates").iterdir())]
+
+
 def product_text(path: Path) -> str:
     return re.split(r"^#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{", path.read_text(), flags=re.MULTILINE)[0]
 
@@ -94,8 +98,7 @@ def circles(graph: Graph) -> set[frozenset[Module]]:
 
 
 def main() -> None:
-    crates = [ROOT / "node", ROOT / "actors", ROOT / "raft-store", *sorted((ROOT / "crates").iterdir())]
-    files = {crate.name: source_files(crate) for crate in crates}
+    files = {crate.name: source_files(crate) for crate in product_crates()}
     lines = {name: sum(product_text(path).count("\n") for path in own.values()) for name, own in files.items()}
     total = sum(lines.values())
     print(f"{total:7} lines")

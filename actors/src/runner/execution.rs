@@ -9,10 +9,10 @@ use std::time::Duration;
 use attempt::report::{ReportOutcome, propose, remove_stored, report, store};
 use attempt::work::{AttemptProgress, AttemptResult, Task};
 use domain::{AttemptId, AttemptReport, Command, Fence, FreeSlot, Outcome, Progress, Refusal};
-use expansion::traced::spawn_blocking;
 use faults::{Bug, Point};
 use futures::FutureExt;
 use metrics::counter;
+use storage::traced::spawn_blocking;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -10,10 +10,10 @@ mod heartbeat;
 mod margin;
 mod messages;
 mod options;
+mod properties;
 pub mod reaper;
 mod state_watcher;
 mod supervisor;
-mod traits;
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowS
                 Ok(())
             })
         }),
-        announcer(runners, "traits", traits::announce),
+        announcer(runners, "traits", properties::announce),
         announcer(runners, "contents", contents::announce),
     ]
 }

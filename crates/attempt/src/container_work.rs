@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 use containers::{Executor, ListedContainer};
 use domain::limits::MAX_CONTENTS;
 use domain::{AttemptId, Fence, NodeContents, RepoId, Run};
-use expansion::traced::spawn_blocking;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use git::Mirrors;
 use replication::ClusterStorage;
+use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::directories;

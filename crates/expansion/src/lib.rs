@@ -8,4 +8,3 @@ pub mod isolation;
 pub mod job_secrets;
 pub mod published;
 pub mod run_factory;
-pub mod traced;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use http::{HeaderName, StatusCode};
 use sha2::{Digest, Sha256};
-use storage::blobs::blocking;
+use storage::traced::blocking;
 use tempfile::NamedTempFile;
 
 use crate::Job;

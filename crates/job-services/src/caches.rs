@@ -10,8 +10,9 @@ use http::header::CONTENT_RANGE;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use storage::blobs::{Blobs, Source, blocking};
+use storage::blobs::{Blobs, Source};
 use storage::caches::key;
+use storage::traced::blocking;
 
 use crate::Job;
 use crate::error::{Error, Limit};

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use sha2::{Digest, Sha256};
-use storage::blobs::{BLOCK_BYTES, ByteStream, blocking};
+use storage::blobs::{BLOCK_BYTES, ByteStream};
+use storage::traced::blocking;
 
 fn blocks(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use domain::{AttemptId, Blob, CacheEntry, ClusterState, Fence};
 use replication::ClusterStorage;
-use storage::blobs::{Blobs, blocking};
+use storage::blobs::Blobs;
 use storage::caches::CacheAccess;
+use storage::traced::blocking;
 
 use crate::Access;
 use crate::error::Error;

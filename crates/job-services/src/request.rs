@@ -9,7 +9,7 @@ use hyper::body::{Body, Incoming};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use storage::blobs::blocking;
+use storage::traced::blocking;
 use tempfile::NamedTempFile;
 
 use crate::Job;

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
-use storage::blobs::{BLOCK_BYTES, blocking};
+use storage::blobs::BLOCK_BYTES;
+use storage::traced::blocking;
 use tempfile::NamedTempFile;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

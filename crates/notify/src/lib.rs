@@ -108,7 +108,8 @@ impl Settings {
     /// Tries once to send the message about a run.
     pub async fn send(
         &self,
-        (id, notification): (&NotificationId, &Notification),
+        id: &NotificationId,
+        notification: &Notification,
         target: &NotificationTarget,
         reached: &mut DeliveredAddresses,
     ) -> Result<(), Failure> {

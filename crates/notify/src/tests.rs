@@ -52,7 +52,7 @@ async fn send(
         failed_jobs: vec![(2, "test".to_owned())],
     };
     let id = NotificationId { rule: "a.b".into(), index: 3, run: RunId(7) };
-    Ok(settings.send((&id, &run), target, reached).await.err())
+    Ok(settings.send(&id, &run, target, reached).await.err())
 }
 
 /// The vector that the libraries of Standard Webhooks test with.

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use domain::{Blob, Digest, NodeId};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use storage::blobs::{ByteStream, Source, blocking};
+use storage::blobs::{ByteStream, Source};
+use storage::traced::blocking;
 
 use crate::ClusterStorage;
 use crate::bulk::{BulkRequest, BulkService, COPIED, FetchError};

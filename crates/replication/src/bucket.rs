@@ -10,7 +10,8 @@ use std::time::Duration;
 use crate::buckets::{Bucket, Object};
 use domain::{Blob, Digest};
 use futures::{StreamExt, TryStreamExt};
-use storage::blobs::{ByteStream, Checksums, blocking, damaged_blob_error};
+use storage::blobs::{ByteStream, Checksums, damaged_blob_error};
+use storage::traced::blocking;
 use tokio::io::AsyncReadExt;
 use tokio_util::io::StreamReader;
 

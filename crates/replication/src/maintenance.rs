@@ -7,7 +7,8 @@ use std::time::Duration;
 use domain::{AddCopies, Blob, Command, CopyLocation, DropCopies};
 use futures::{StreamExt, stream};
 use metrics::{counter, gauge};
-use storage::blobs::{blocking, is_old};
+use storage::blobs::is_old;
+use storage::traced::blocking;
 use tokio::time::sleep;
 
 use crate::ClusterStorage;

@@ -10,7 +10,8 @@ use domain::{Blob, CopyLocation, NodeId};
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use sha2::{Digest as _, Sha256};
-use storage::blobs::{ByteStream, Source, blocking, damaged_blob_error};
+use storage::blobs::{ByteStream, Source, damaged_blob_error};
+use storage::traced::blocking;
 
 use crate::bulk::{BulkRequest, FetchError};
 use crate::{ClusterStorage, FAILOVER_TIMEOUT};

@@ -4,3 +4,4 @@ pub mod artifacts;
 pub mod blobs;
 pub mod caches;
 pub mod logs;
+pub mod traced;

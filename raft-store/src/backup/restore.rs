@@ -129,7 +129,7 @@ impl Backup {
         // Drop unsent statuses and notifications: the old cluster may have sent newer ones since.
         let notices = std::mem::take(&mut state.outbox);
         state.notifications = domain::Table::default();
-        state.recover((last.index, at), cluster, node, &others);
+        state.recover(last.index, at, cluster, node, &others);
         let disk: SharedDisk = Arc::new(LocalDisk);
         let log = LogStore::open(Arc::clone(&disk), &data_dir.join("log"), LogSizes::default())
             .map_err(recovery::failed(data_dir, "cannot make the log"))?;

@@ -91,7 +91,7 @@ async fn send(
     mut reached: DeliveredAddresses,
 ) -> SendOutcome {
     let max_age = if reached.is_empty() { NOTIFICATION_MILLIS } else { PARTLY_SENT_MILLIS };
-    let sent = queue.notify_settings().send((&id, &message), &target, &mut reached).await;
+    let sent = queue.notify_settings().send(&id, &message, &target, &mut reached).await;
     let is_recent = clock::now().max(queue.replica.state().now).millis_since(message.at) < max_age;
     let (outcome, result, mut retry_after) = match sent {
         Ok(()) => ("told", SendResult::Sent, None),

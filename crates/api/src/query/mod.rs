@@ -36,6 +36,6 @@ impl Queries {
             let _permit = permit;
             Ok(search(&queries))
         };
-        storage::blobs::blocking(search).await.map_err(Problem::internal)
+        storage::traced::blocking(search).await.map_err(Problem::internal)
     }
 }

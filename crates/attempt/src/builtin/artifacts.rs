@@ -6,12 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use domain::{Artifact, ArtifactEntry, AttemptId, Fence, Outcome, PutArtifact, Refusal};
-use expansion::traced::spawn_blocking;
 use replication::IndexError;
 use storage::artifacts::catalog::{self, ListedArtifact};
 use storage::artifacts::{
     Contents, Error, Layout, ProgressCallback, Selection, SharedDirectory, record_uploads,
 };
+use storage::traced::spawn_blocking;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use domain::{Blob, BuiltinAction, CacheEntry, RepoId};
 use expansion::contexts;
-use expansion::traced::{blocking, spawn_blocking};
 use serde::{Deserialize, Serialize};
 use storage::blobs::BlobWriter;
 use storage::caches::archive::Archive;
 use storage::caches::{self, ArchiveSummary, CacheAccess, Destinations, Paths, Root, key};
+use storage::traced::{blocking, spawn_blocking};
 
 use super::container_files::ContainerFiles;
 use super::context::{RawInputs, StepContext};
@@ -235,7 +235,7 @@ fn pack(
                 if let Some(tar) =
                     container_files.download_tar(format!("{base}/{head}").as_ref()).map_err(failed)?
                 {
-                    archive.add_container(tar, (root, &head), paths)?;
+                    archive.add_container(tar, root, &head, paths)?;
                 }
             }
         }

@@ -8,13 +8,13 @@ use std::time::Instant;
 use domain::{BuiltinAction, Merge, Repo, Resource};
 use egress::Trust;
 use expansion::contexts::urls;
-use expansion::traced::blocking;
 use git::{
     ActionRepository, Checkout, CloneUrl, LargeFiles, ResolvedRef, Source, Sparse, Submodules, checkout,
     is_commit_id,
 };
 use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
+use storage::traced::blocking;
 use workflow::Remote;
 
 use super::context::{RawInputs, StepContext};

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use containers::{ContainerId, SidecarExecutor};
-use expansion::traced::{blocking, spawn_blocking};
 use futures::{StreamExt, TryStreamExt};
 use storage::caches::CHUNK_BYTES;
+use storage::traced::{blocking, spawn_blocking};
 use tokio::runtime::Handle;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 

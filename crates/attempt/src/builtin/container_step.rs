@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use containers::{ContainerExtras, ContainerId, ContainerRole, Mount, SidecarExecutor, SidecarSpec};
 use domain::ActionSource;
-use expansion::traced::{blocking, spawn_blocking};
 use futures::StreamExt;
 use init::wire::{FILES, MAX_FILE};
 use rustix::fs::OFlags;
 use storage::logs::Stream;
+use storage::traced::{blocking, spawn_blocking};
 use tracing::Instrument;
 use workflow::steps::{Args, Image, input_variable};
 

@@ -7,10 +7,10 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use expansion::traced::blocking;
 use git::CloneUrl;
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, fchown, openat, unlinkat};
 use rustix::io::Errno;
+use storage::traced::blocking;
 
 use super::context::StepContext;
 

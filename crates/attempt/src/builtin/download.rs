@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use domain::{BuiltinAction, Resource, RunId};
-use expansion::traced::blocking;
 use futures::TryStreamExt;
 use storage::artifacts::catalog::{self, ListedArtifact};
 use storage::artifacts::{Layout, NamePattern, Reader, named, write_file};
+use storage::traced::blocking;
 use tar::{EntryType, Header};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;

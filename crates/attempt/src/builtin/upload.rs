@@ -5,9 +5,9 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use domain::{Artifact, BuiltinAction};
-use expansion::traced::spawn_blocking;
 use storage::artifacts::catalog::ListedArtifact;
 use storage::artifacts::{Error, FetchArchive, JobFileSystem, Selection, StagingDirectory, named};
+use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::artifacts::{Upload, UploadError, layout_for_paths};

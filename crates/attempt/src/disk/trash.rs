@@ -8,8 +8,8 @@ use std::time::Duration;
 use std::{fs, io};
 
 use containers::eviction::{Budget, DiskSpace};
-use expansion::traced::spawn_blocking;
 use metrics::{counter, gauge};
+use storage::traced::spawn_blocking;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use domain::{AttemptId, Event, Resource};
 use expansion::contexts::urls;
-use expansion::traced::blocking;
 use forge::app::Permissions;
 use job_services::Access;
 use serde_json::Value as Json;
+use storage::traced::blocking;
 
 use crate::disk::directories::AttemptDirectory;
 use crate::disk::stored;

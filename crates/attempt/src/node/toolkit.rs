@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use containers::Mount;
 use domain::{AttemptId, Fence};
-use expansion::traced::blocking;
 use init::wire::{TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
 use job_services::{Access, Job, Limits, Server};
 use storage::caches::CacheAccess;
+use storage::traced::blocking;
 
 use super::services::NodeServices;
 use crate::disk::directories::{AttemptDirectory, CONTROL_MOUNT};

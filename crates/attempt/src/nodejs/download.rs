@@ -6,9 +6,9 @@ use std::io::{self, Seek};
 use std::path::Path;
 use std::time::Duration;
 
-use expansion::traced::blocking;
 use reqwest::{Client, Response, Url};
 use sha2::{Digest, Sha256};
+use storage::traced::blocking;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::unpack::unpack;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use domain::{ActionSource, DeferredAction};
 use expansion::delivery::ActionPins;
 use expansion::isolation::tasks::{ReadAction, Repository};
-use expansion::traced::spawn_blocking;
+use storage::traced::spawn_blocking;
 use tokio::time::Instant;
 use workflow::model::{Files, PinResult};
 use workflow::steps::{ActionLookup, ActionRequest};

@@ -9,8 +9,8 @@ use std::{fs, io};
 
 use domain::{Action, ActionSource, Event, RepoName, Runtime, StepSpec};
 use expansion::published;
-use expansion::traced::blocking;
 use git::{ActionRepository, CloneUrl};
+use storage::traced::blocking;
 
 use crate::disk::directories::AttemptDirectory;
 use crate::inputs::job::JobInputs;

@@ -7,8 +7,8 @@ use common::duration;
 use containers::{Error, Lease, Mount};
 use domain::{Action, Artifact, Outcome, Runtime};
 use expansion::contexts::needs;
-use expansion::traced::spawn_blocking;
 use storage::logs;
+use storage::traced::spawn_blocking;
 use tokio::time::Instant;
 
 use super::permit::PermitWriter;

@@ -7,10 +7,10 @@ use common::Backoff;
 use containers::{ContainerId, ContainerRole, Error, Exit};
 use domain::Outcome;
 use expansion::clock;
-use expansion::traced::spawn_blocking;
 use faults::Point;
 use init::wire;
 use storage::logs::Stream;
+use storage::traced::spawn_blocking;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
@@ -27,7 +27,7 @@ use crate::builtin::context::{OutputChunk, OutputSender, StepContext};
 use crate::builtin::{self, container_step};
 use crate::inputs::plan;
 use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
-use crate::steps::driver::{JournalEntry, NodeStepOutput, StepDriver};
+use crate::steps::driver::{NodeStepOutput, ReplayEntry, StepDriver};
 use crate::steps::outcome::{StopCause, conclude};
 
 /// Pause between two reads of the spool: none while there is more data, short after output, longer without
@@ -330,7 +330,7 @@ async fn finish_node_step(
 ) {
     let done = done.map_err(|why| running.log.masked(&why));
     let container = matches!(done, Ok(NodeStepOutput::Docker(_)));
-    if let Err(error) = running.log.record(JournalEntry::NodeStep(order, done)).await {
+    if let Err(error) = running.log.record(ReplayEntry::NodeStep(order, done)).await {
         state.fail(StopCause::from_log_error(error));
         return;
     }

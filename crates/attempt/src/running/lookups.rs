@@ -3,8 +3,8 @@
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 
-use expansion::traced::spawn_blocking;
 use futures::FutureExt;
+use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
@@ -14,14 +14,14 @@ use super::attempt::RunningAttempt;
 use crate::disk::hashes;
 use crate::published::lookup;
 use crate::published::provider::ActionProvider;
-use crate::steps::driver::{JournalEntry, Lookup, StepDriver};
+use crate::steps::driver::{Lookup, ReplayEntry, StepDriver};
 use crate::steps::outcome::StopCause;
 
 const PANICKED: &str = "the node's part of this panicked (see the node's log)";
 
 /// The running lookup, if any. Dropping this cancels it.
 #[derive(Default)]
-pub(super) struct LookupTask(JoinSet<JournalEntry>);
+pub(super) struct LookupTask(JoinSet<ReplayEntry>);
 
 impl LookupTask {
     pub(super) fn is_idle(&self) -> bool {
@@ -29,7 +29,7 @@ impl LookupTask {
     }
 
     /// Waits for the answer. None if nothing is running.
-    pub(super) async fn next(&mut self) -> Option<JournalEntry> {
+    pub(super) async fn next(&mut self) -> Option<ReplayEntry> {
         self.0.join_next().await?.ok()
     }
 }
@@ -46,7 +46,7 @@ pub(super) fn start(running: &RunningAttempt, lookups: &mut LookupTask, lookup: 
                 let _stop_when_dropped = stop.clone().drop_guard();
                 let hash =
                     spawn_blocking(move || hashes::hash_files(&workspace, &path_in_job, &translated, &stop));
-                JournalEntry::Hash(patterns, hash.await.unwrap_or_else(|_| Err(PANICKED.to_owned())))
+                ReplayEntry::Hash(patterns, hash.await.unwrap_or_else(|_| Err(PANICKED.to_owned())))
             };
             lookups.0.spawn(task.in_current_span());
         }
@@ -57,7 +57,7 @@ pub(super) fn start(running: &RunningAttempt, lookups: &mut LookupTask, lookup: 
             );
             let task = async move {
                 let found = AssertUnwindSafe(lookup::resolve_action(provider, wanted)).catch_unwind().await;
-                JournalEntry::Action(
+                ReplayEntry::Action(
                     step,
                     found.unwrap_or_else(|_| ActionLookup::Unusable(PANICKED.to_owned())),
                 )

@@ -17,9 +17,9 @@ use std::sync::Arc;
 use containers::Error;
 use domain::{Annotation, AnnotationLevel, JobId, Outcome, limits};
 use expansion::contexts;
-use expansion::traced::blocking;
 use faults::Point;
 use futures::FutureExt;
+use storage::traced::blocking;
 
 use crate::node::services::NodeServices;
 use crate::node::toolkit;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use containers::{ContainerId, Error};
 use domain::Timestamp;
 use expansion::clock;
-use expansion::traced::spawn_blocking;
+use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
@@ -14,7 +14,7 @@ use tracing::Instrument;
 use super::attempt::RunningAttempt;
 use crate::disk::directories::PauseRecord;
 use crate::node::services::EXECUTOR_RETRY_DELAY;
-use crate::steps::driver::JournalEntry;
+use crate::steps::driver::ReplayEntry;
 
 /// State of pausing. Requests to the executor may take long, so they run as tasks.
 pub(super) struct PauseTracker {
@@ -74,7 +74,7 @@ pub(super) async fn pause_or_resume(
         let total = pausing.earlier_total + clock::since_boot().saturating_sub(since);
         store_record(running, PauseRecord { since: Duration::ZERO, total }).await;
         running.permits.set_paused_total(total).await;
-        if let Err(error) = running.log.record(JournalEntry::Paused(total.as_millis() as u64)).await {
+        if let Err(error) = running.log.record(ReplayEntry::Paused(total.as_millis() as u64)).await {
             tracing::warn!(attempt = %running.task.attempt, %error, "cannot store a pause; time limits of actions will count it");
         }
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use domain::{Artifact, Outcome};
-use expansion::traced::blocking;
 use storage::artifacts::named::SUMMARY;
 use storage::artifacts::{JobFileSystem, Selection};
+use storage::traced::blocking;
 
 use super::attempt::RunningAttempt;
 use crate::builtin::artifacts::{self, Upload, UploadError};

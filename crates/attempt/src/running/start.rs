@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use containers::{ContainerId, ContainerSpec, ListedContainer, ListedState};
 use domain::Outcome;
-use expansion::traced::blocking;
 use faults::Point;
+use storage::traced::blocking;
 use tokio::time::Instant;
 use workflow::contexts::payload_text;
 

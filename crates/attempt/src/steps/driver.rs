@@ -34,9 +34,9 @@ const MAX_NAME_CHARS: usize = 100;
 /// Maximum total size of summaries, in bytes.
 const MAX_SUMMARY_BYTES: usize = 4 * 1024 * 1024;
 
-/// What the node stores in the journal for a restart.
+/// What the node stores in the replay log for a restart.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum JournalEntry {
+pub(crate) enum ReplayEntry {
     /// The result of `hashFiles` for these patterns. Needed until the sequencer has used it.
     Hash(Vec<String>, Result<String, String>),
     /// The result of an order that the node ran itself.
@@ -61,7 +61,7 @@ pub(crate) enum NodeStepOutput {
     Docker(ContainerStepOutput),
 }
 
-impl JournalEntry {
+impl ReplayEntry {
     pub(crate) fn encode(&self) -> Vec<u8> {
         // Cannot fail: every field can be encoded.
         codec::encode(self).unwrap_or_default()
@@ -104,7 +104,7 @@ pub(crate) struct StepDriver {
     joined: Option<(u16, Timestamp)>,
     /// Total paused time up to the last frame.
     paused_ms: u64,
-    /// Set if the init's reports do not match the orders, or the journal cannot be read.
+    /// Set if the init's reports do not match the orders, or the replay log cannot be read.
     mismatch: Option<String>,
 }
 
@@ -152,11 +152,11 @@ impl StepDriver {
     pub(crate) fn apply_event(&mut self, event: Event) {
         match event {
             Event::Command(command) => self.sequencer.apply_command(command),
-            Event::NodeData(bytes) => match JournalEntry::decode(&bytes) {
-                Some(JournalEntry::NodeStep(number, output)) => self.node_result = Some((number, output)),
-                Some(JournalEntry::Paused(ms)) => self.paused_ms = ms,
-                Some(JournalEntry::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
-                Some(JournalEntry::Action(step, found)) => self.sequencer.provide_action(step, found),
+            Event::NodeData(bytes) => match ReplayEntry::decode(&bytes) {
+                Some(ReplayEntry::NodeStep(number, output)) => self.node_result = Some((number, output)),
+                Some(ReplayEntry::Paused(ms)) => self.paused_ms = ms,
+                Some(ReplayEntry::Hash(patterns, hash)) => self.hashes.push((patterns, hash)),
+                Some(ReplayEntry::Action(step, found)) => self.sequencer.provide_action(step, found),
                 None => {
                     let why = "the journal was written by a later release of this node and cannot be read";
                     self.mismatch.get_or_insert_with(|| why.to_owned());

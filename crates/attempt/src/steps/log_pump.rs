@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use domain::{Annotation, AttemptId, Outcome, StepResult, Timestamp};
 use expansion::clock;
-use expansion::traced::spawn_blocking;
 use init::wire;
 use storage::logs::{Content, Error, Event, FilterSettings, LogStore, SpoolCopier, Stream};
+use storage::traced::spawn_blocking;
 use tokio::sync::watch;
 use workflow::steps::StepNotice;
 
-use super::driver::{JournalEntry, StepDriver};
+use super::driver::{ReplayEntry, StepDriver};
 use crate::work::AttemptProgress;
 
 /// The only writer of an attempt's log. The log can be sealed once it is dropped.
@@ -209,7 +209,7 @@ impl LogPump {
     }
 
     /// Stores what the node did, also for a restart.
-    pub(crate) async fn record(&mut self, entry: JournalEntry) -> Result<(), Error> {
+    pub(crate) async fn record(&mut self, entry: ReplayEntry) -> Result<(), Error> {
         self.with_state(move |state| {
             let bytes = entry.encode();
             state.copier.record_node_data(bytes.clone())?;

@@ -46,7 +46,8 @@ impl ClusterState {
     /// Acts like the entry at `index`, and is as deterministic.
     pub fn recover(
         &mut self,
-        (index, at): (LogIndex, Timestamp),
+        index: LogIndex,
+        at: Timestamp,
         cluster: ClusterId,
         survivor: NodeId,
         others: &[(NodeId, NodeName)],

@@ -18,7 +18,7 @@ use super::{merging, out_of_order, payloads, skip, trust, workflow_run};
 use crate::contexts::{self, needs};
 use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::published;
-use crate::traced::spawn_blocking;
+use storage::traced::spawn_blocking;
 
 pub(super) async fn read(
     state: &ClusterState,

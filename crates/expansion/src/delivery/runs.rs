@@ -10,7 +10,7 @@ use super::failure::ExpansionError;
 use super::merging;
 use crate::isolation::Isolation;
 use crate::isolation::tasks::Expand;
-use crate::traced::spawn_blocking;
+use storage::traced::spawn_blocking;
 
 /// Everything that the runs of a delivery are created from.
 pub(super) struct ExpansionInputs {

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use crate::traced::spawn_blocking;
 use process::{ChildOutcome, TaskSession};
+use storage::traced::spawn_blocking;
 use tasks::{AnyTask, Repository, Task};
 
 pub use child::serve;

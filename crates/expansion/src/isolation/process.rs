@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::messages::{self, Header, Lookup, Request};
 use super::{CHILD_ARGUMENT, Crash, Error, SharedRepository};
-use crate::traced::spawn_blocking;
+use storage::traced::spawn_blocking;
 
 /// A child waits this long for a lookup. It is then killed, and started again when the answer is there, so that a
 /// slow git server keeps no other task from running.

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use storage::artifacts::named::check_name;
 use storage::artifacts::stream_zip;
-use storage::blobs::blocking;
+use storage::traced::blocking;
 use tokio::sync::Semaphore;
 
 use crate::error::Error;

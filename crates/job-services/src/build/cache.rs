@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use domain::{Blob, CacheEntry};
 use futures::{StreamExt, TryStreamExt, future, stream};
-use storage::blobs::{ByteStream, Source, blocking};
+use storage::blobs::{ByteStream, Source};
+use storage::traced::blocking;
 use tokio::sync::{Notify, OnceCell, Semaphore};
 use tokio::time::Instant;
 

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use domain::{AttemptId, ClusterState, NodeId};
 use futures::StreamExt;
-use storage::blobs::{ByteStream, blocking};
+use storage::blobs::ByteStream;
 use storage::logs::Cursor;
+use storage::traced::blocking;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 

@@ -7,8 +7,8 @@ use std::io;
 use std::time::Duration;
 
 use domain::{AddCopies, AttemptId, ClusterState, CopyLocation, ReplicaPolicy, SealLogs, SealedLog};
-use storage::blobs::blocking;
 use storage::logs::{LogFile, LogStore};
+use storage::traced::blocking;
 use tokio::time::{Instant, sleep};
 
 use super::pull::ActivePulls;

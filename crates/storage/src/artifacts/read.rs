@@ -10,7 +10,8 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 
 use super::manifest::{BLOCK_BYTES, Entry, Index, decode_page, malformed};
-use crate::blobs::{self, ByteStream, Source, blocking};
+use crate::blobs::{self, ByteStream, Source};
+use crate::traced::blocking;
 
 /// Pieces that are decompressed while the reader is busy.
 const READ_AHEAD_PIECES: usize = 3;

@@ -163,13 +163,6 @@ pub fn is_old(path: &std::path::Path, age: Duration) -> io::Result<bool> {
     }
 }
 
-/// Runs blocking work on the blocking thread pool.
-pub async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|join| Err(io::Error::other(join)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

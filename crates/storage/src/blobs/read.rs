@@ -13,7 +13,8 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 
 use super::checksums::ChecksumWriter;
-use super::{BLOCK_BYTES, Blobs, Checksums, blocking, damaged_blob_error};
+use super::{BLOCK_BYTES, Blobs, Checksums, damaged_blob_error};
+use crate::traced::blocking;
 
 /// Blocks that are read at the same time, so that the disk works while the reader does.
 const READ_AHEAD_BLOCKS: usize = 3;

@@ -10,7 +10,8 @@ use tempfile::NamedTempFile;
 use tokio::sync::mpsc;
 
 use super::checksums::ChecksumWriter;
-use super::{BLOCK_BYTES, Blobs, ByteStream, Checksums, blocking, damaged_blob_error};
+use super::{BLOCK_BYTES, Blobs, ByteStream, Checksums, damaged_blob_error};
+use crate::traced::blocking;
 
 /// The free space is checked again after this many bytes.
 const SPACE_CHECK_INTERVAL_BYTES: u64 = 1 << 20;

@@ -117,7 +117,8 @@ impl<W: Write + Send + 'static> Archive<W> {
     pub fn add_container(
         &mut self,
         tar: impl Read,
-        (root, head): (Root, &str),
+        root: Root,
+        head: &str,
         paths: &Paths,
     ) -> Result<(), Error> {
         let globs = paths.globs(root);

@@ -100,7 +100,7 @@ fn cached_container_files_are_restored_to_the_current_home() -> Result {
     let engines = engines.into_inner()?;
     let text = "~/.x\n!~/.x/not";
     let mut archive = Archive::new(Vec::new(), LIMITS)?;
-    archive.add_container(&engines[..], (Root::Home, ".x"), &paths(text)?)?;
+    archive.add_container(&engines[..], Root::Home, ".x", &paths(text)?)?;
     let (kept, bytes) = archive.finish()?;
     assert_eq!((kept.entries, kept.left_out_count), (3, 1), "{kept:?}");
     let to = tempfile::tempdir()?;

@@ -17,7 +17,8 @@ use super::frame::{Frame, FrameRef};
 use super::index::{BLOCK_BYTES, Block, TailSearch};
 use super::outline::{Outline, OutlineBuilder};
 use super::{Error, LogStore};
-use crate::blobs::{ByteStream, blocking};
+use crate::blobs::ByteStream;
+use crate::traced::blocking;
 
 /// Indexes kept in memory. The index of a 1 GiB log takes about 128 KiB.
 const MAX_INDEXES: usize = 64;

@@ -21,7 +21,8 @@ use super::disk::read_all_frames;
 use super::frame::MAX_ENCODED_BYTES;
 use super::index::{BLOCK_BYTES, Block, TailSearch};
 use super::outline::{Outline, OutlineBuilder};
-use crate::blobs::{BlobWriter, Blobs, ByteStream, Source, blocking};
+use crate::blobs::{BlobWriter, Blobs, ByteStream, Source};
+use crate::traced::blocking;
 
 const MAGIC: [u8; 8] = *b"TROUPEL1";
 const FOOTER_BYTES: u64 = 24;

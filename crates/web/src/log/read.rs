@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use domain::{Annotation, AnnotationLevel};
 use futures::TryStreamExt;
-use storage::blobs::blocking;
 use storage::logs::{self, FrameRef, LineSplitter, Severity};
+use storage::traced::blocking;
 use workflow::steps::commands::{self, Command};
 
 use super::Log;

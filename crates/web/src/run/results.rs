@@ -104,7 +104,7 @@ impl RunPage<'_> {
         }
         let render =
             move || Ok(html! { @for text in texts { (markdown::render(&String::from_utf8_lossy(&text))) } });
-        storage::blobs::blocking(render).await
+        storage::traced::blocking(render).await
     }
 
     pub(super) async fn artifacts(&self) -> Result<Markup, Problem> {

@@ -108,7 +108,7 @@ pub fn expand(files: &[(String, Vec<u8>)], input: &ExpansionInput<'_>, mint: &mu
 
 /// Why a run of a valid workflow would be too large, if that shows without an event.
 #[must_use]
-pub fn size_problem((path, bytes): (&str, &[u8]), files: &dyn Files, mint: &dyn Mint) -> Option<String> {
+pub fn size_problem(path: &str, bytes: &[u8], files: &dyn Files, mint: &dyn Mint) -> Option<String> {
     let cache = FileCache::new(files);
     let files = FileTracker::new(&cache);
     let workflow = lint_with_warnings(bytes, None, &files).0.ok()?;
