@@ -55,7 +55,25 @@ pub fn start(log: &config::Log) -> Result<(), Error> {
         config::LogFormat::Text => builder.try_init(),
         config::LogFormat::Json => builder.json().try_init(),
     };
-    started.map_err(|why| Error::AlreadySetUp { why: why.to_string() })
+    started.map_err(|why| Error::AlreadySetUp { why: why.to_string() })?;
+    for (target, moved_to) in moved_submodules(&log.level) {
+        tracing::warn!(
+            "log.level names {target}, whose code is now in {moved_to} and may have another name there"
+        );
+    }
+    Ok(())
+}
+
+/// The targets below a moved one, each with the new name of that one. They match only if their own name has stayed.
+fn moved_submodules(level: &str) -> Vec<(&str, &'static str)> {
+    let targets = level.split(',').filter_map(|directive| directive.trim().split(['[', '=']).next());
+    let moved_to = |target| {
+        // The first row is for the whole of `actors`, most of which has not moved.
+        let mut rows = MOVED_TARGETS[1..].iter();
+        rows.find(|(old, _)| path_below(target, old).is_some_and(|rest| !rest.is_empty()))
+            .map(|(_, new)| *new)
+    };
+    targets.filter_map(|target| Some((target, moved_to(target)?))).collect()
 }
 
 /// Of two directives for the same target, the later one wins.
@@ -99,7 +117,7 @@ mod tests {
     fn targets_of_release_0_2_get_their_present_names() {
         for (level, expected) in [
             ("info,copies=debug,links", &["replication=debug", "transport"][..]),
-            ("node::api::hooks=trace", &["api::hooks=trace"]),
+            ("node::api::auth=trace", &["api::auth=trace"]),
             ("node=debug", &["api=debug", "web=debug"]),
             ("actors::runner=off", &["expansion::delivery=off"]),
             ("toolkit[request]=debug", &["job_services[request]=debug"]),
@@ -112,6 +130,12 @@ mod tests {
             assert_eq!(directives_for_moved_targets(level), [""; 0], "{level}");
             assert!(filter(level).is_ok(), "{level}");
         }
+    }
+
+    #[test]
+    fn old_submodules_get_a_warning() {
+        let level = "info,copies=debug,actors::queue=debug,node::api::hooks=trace";
+        assert_eq!(moved_submodules(level), [("node::api::hooks", "api")]);
     }
 
     #[test]

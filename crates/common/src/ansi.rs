@@ -29,15 +29,22 @@ pub struct Scanner {
     raw_params: String,
     /// Characters read since the last token or the start of the current sequence.
     pending: usize,
+    reads_c1_controls: bool,
 }
 
 impl Scanner {
+    /// Also recognises the one-character forms of `ESC [`, `ESC ]` and the like, which terminals obey. Elsewhere
+    /// they are text, because UTF-8 that was encoded twice contains them.
+    #[must_use]
+    pub fn for_terminal() -> Self {
+        Self { reads_c1_controls: true, ..Self::default() }
+    }
+
     /// Reads one character, and calls `emit` if it completes a token.
     pub fn advance(&mut self, character: char, mut emit: impl FnMut(Token<'_>)) {
         let byte = match character {
             '\n' => CANCEL,
-            // One-character forms of `ESC [`, `ESC ]` and the other delimiters of sequences.
-            '\u{90}' | '\u{98}' | '\u{9b}'..='\u{9f}' => {
+            '\u{90}' | '\u{98}' | '\u{9b}'..='\u{9f}' if self.reads_c1_controls => {
                 self.feed(ESCAPE, character, &mut emit);
                 character as u8 - 0x40
             }
@@ -124,7 +131,7 @@ mod tests {
             (b"\x1b]8;;http://a\x1b\\link\x1b]8;;\x07", b"link"),
             (b"\x1b]0;unterminated\nnext", b"\nnext"),
             (b"\x1bP\xe2\x9c\x93hidden\x1b\\\xe2\x9c\x93\xff", b"\xe2\x9c\x93\xff"),
-            (b"\x1b[m\xc2\x9b2Ja", b"a"),
+            (b"\x1b[m\xc2\x9d failed", b"\xc2\x9d failed"),
         ] {
             assert_eq!(strip(bytes), text, "{bytes:?}");
         }

@@ -18,9 +18,17 @@ pub fn parse(text: &str) -> Result<Duration, Error> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().map(Duration::from_secs).map_err(|_| Error::TooLong);
     }
-    // The library reads `M` as months. People who type it mean minutes.
-    if text.contains('M') {
+    // The library would read `5M` as months, and `1 30m` as 130 minutes.
+    let words: Vec<_> = text.split_whitespace().collect();
+    let is_digit = |c: char| c.is_ascii_digit();
+    if text.contains('M')
+        || words.windows(2).any(|pair| pair[0].ends_with(is_digit) && pair[1].starts_with(is_digit))
+    {
         return Err(Error::Syntax);
+    }
+    // The library panics at 2^64 seconds. Within these limits, not even a sum of years gets there.
+    if text.len() > 64 || text.split(|c| !is_digit(c)).any(|digits| digits.len() > 10) {
+        return Err(Error::TooLong);
     }
     humantime::parse_duration(text).map_err(|error| match error {
         humantime::DurationError::NumberOverflow => Error::TooLong,
@@ -66,12 +74,14 @@ mod tests {
 
     #[test]
     fn bad_duration_is_refused_with_its_cause() {
-        for text in ["", "m", "-1", "1x", "1h30", "5M"] {
+        for text in ["", "m", "-1", "1x", "1h30", "5M", "1 30m"] {
             assert_eq!(parse(text), Err(Error::Syntax), "{text}");
         }
         assert_eq!(parse_seconds::<u32>("500ms"), Err(Error::Fraction));
         assert_eq!(parse_seconds::<u32>("99999d"), Err(Error::TooLong));
-        assert_eq!(parse("99999999999999999999"), Err(Error::TooLong));
+        for text in ["99999999999999999999", "18446744073709551615s 1000ms"] {
+            assert_eq!(parse(text), Err(Error::TooLong), "{text}");
+        }
     }
 
     #[test]

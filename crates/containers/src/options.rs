@@ -243,7 +243,7 @@ pub fn split(text: &str) -> Result<Vec<String>, Error> {
     }
 }
 
-/// Parses a duration in Go's notation: numbers with units, such as `1m30s`. `common::parse_go_duration` would refuse
+/// Parses a duration in Go's notation: numbers with units, such as `1m30s`. `common::duration` would refuse
 /// `.5s`, `1.s` and `0.0001h`, which Docker accepts.
 fn parse_go_duration(text: &str) -> Option<Duration> {
     if text == "0" {

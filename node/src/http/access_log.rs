@@ -39,7 +39,9 @@ impl AccessEntry<'_> {
 
 /// Masks the code of a sign-in link, and a token that was sent in place of its id.
 fn mask_secrets(path: &str) -> String {
-    match path.split('/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>()[..] {
+    // The router decodes the path, too.
+    let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+    match decoded.split('/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>()[..] {
         ["sign-in", _, ..] => "/sign-in/***".to_owned(),
         ["v1", "tokens", id, ..] if id.parse::<TokenId>().is_err() => "/v1/tokens/***".to_owned(),
         _ => path.to_owned(),

@@ -52,7 +52,9 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     let (sender, chunks) = mpsc::channel(MAX_PENDING_CHUNKS);
     let writer = ChunkWriter { to: sender.clone(), stop: call.api.shutdown.clone() };
     let api = Arc::clone(call.api);
+    let span = tracing::Span::current();
     call.api.tasks.spawn_blocking(move || {
+        let _entered = span.enter();
         if let Err(error) = write(&snapshot, storage.as_ref(), writer) {
             tracing::warn!(%error, "a backup failed before it was complete");
             // Tell the reader that the backup is incomplete. Even without this error, it would notice the

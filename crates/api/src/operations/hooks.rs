@@ -167,7 +167,7 @@ async fn read(
     seconds: u64,
 ) -> Result<Result<(Webhook, Deliveries), WebhookError>, Problem> {
     let reader = Arc::clone(&api.hook_readers).acquire_owned().await;
-    let read = tokio::task::spawn_blocking(move || {
+    let read = storage::traced::spawn_blocking(move || {
         // The thread holds the permit, because it keeps running after the client disconnects.
         let _reader = reader;
         let mut received = forge::receive(&Headers(&headers), &body, &secret, seconds)?;

@@ -88,6 +88,6 @@ async fn count<T: Send + 'static>(
     count: impl FnOnce(&Queries, &ClusterStorage) -> T + Send + 'static,
 ) -> Result<T, Problem> {
     let (storage, queries) = (call.api.storage.clone(), call.queries());
-    let counted = tokio::task::spawn_blocking(move || count(&queries, &storage)).await;
+    let counted = storage::traced::spawn_blocking(move || count(&queries, &storage)).await;
     counted.map_err(Problem::internal)
 }

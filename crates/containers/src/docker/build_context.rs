@@ -134,15 +134,10 @@ fn append(
 ) -> Result<(), Error> {
     let appended = match kind {
         EntryKind::Directory => {
-            tar.append_data(&mut header(EntryType::Directory, 0o755, 0), path, io::empty())
+            append_entry(tar, header(EntryType::Directory, 0o755, 0), path, b"", io::empty())
         }
         EntryKind::Link(target) => {
-            let mut header = header(EntryType::Symlink, 0o777, 0);
-            // `append_link` would normalise a short target such as `a/./b`, so it gets only the long ones.
-            match header.set_link_name_literal(&target) {
-                Ok(()) => tar.append_data(&mut header, path, io::empty()),
-                Err(_) => tar.append_link(&mut header, path, std::ffi::OsStr::from_bytes(&target)),
-            }
+            append_entry(tar, header(EntryType::Symlink, 0o777, 0), path, &target, io::empty())
         }
         EntryKind::File => {
             let file = open(root, path)?;
@@ -154,10 +149,34 @@ fn append(
             }
             // The content must have the size in the header, even if the file changes while it is read.
             let content = file.take(size).chain(io::repeat(0)).take(size);
-            tar.append_data(&mut header(EntryType::Regular, metadata.mode() & 0o777, size), path, content)
+            append_entry(tar, header(EntryType::Regular, metadata.mode() & 0o777, size), path, b"", content)
         }
     };
     appended.map_err(io_error(path))
+}
+
+/// Stores path and link target byte for byte. `Builder::append_data` refuses some long names that are not UTF-8, and
+/// `append_link` normalises targets such as `a/./b`.
+fn append_entry(
+    tar: &mut Builder<HashingWriter>,
+    mut entry: Header,
+    path: &Path,
+    target: &[u8],
+    content: impl Read,
+) -> io::Result<()> {
+    let fields = entry.as_old_mut();
+    for (field, text, kind) in [
+        (&mut fields.name, path.as_os_str().as_bytes(), EntryType::GNULongName),
+        (&mut fields.linkname, target, EntryType::GNULongLink),
+    ] {
+        let length = text.len().min(field.len());
+        field[..length].copy_from_slice(&text[..length]);
+        if length < text.len() {
+            tar.append_data(&mut header(kind, 0, text.len() as u64 + 1), "@LongLink", text.chain(&[0][..]))?;
+        }
+    }
+    entry.set_cksum();
+    tar.append(&entry, content)
 }
 
 fn header(kind: EntryType, mode: u32, size: u64) -> Header {
@@ -206,6 +225,7 @@ mod tests {
         fs::write(deep.join("file"), "deep")?;
         fs::write(dir.join("run.sh"), vec![b'x'; 2 * BLOCK])?;
         fs::set_permissions(dir.join("run.sh"), fs::Permissions::from_mode(0o755))?;
+        fs::write(dir.join(std::ffi::OsStr::from_bytes(&[0xff; 120])), "no UTF-8")?;
         symlink("run.sh", dir.join("short"))?;
         symlink("t".repeat(150), dir.join("long"))?;
         symlink("/a/./b//c", dir.join("unnormalised"))?;

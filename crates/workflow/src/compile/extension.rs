@@ -261,6 +261,10 @@ fn parse_digits(text: &str) -> Option<u32> {
 /// Parses a size such as `512`, `512Mi` or `1.5Gi` into MiB, rounded up.
 #[must_use]
 pub fn mebibytes(text: &str) -> Option<u32> {
+    // In `1.5`, somebody has forgotten the unit.
+    if text.contains('.') && !text.ends_with(char::is_alphabetic) {
+        return None;
+    }
     size::parse(text, size::MIB).ok()?.div_ceil(size::MIB).try_into().ok()
 }
 

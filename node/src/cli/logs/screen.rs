@@ -10,7 +10,7 @@ use super::super::table::is_terminal_control;
 const MAX_COLOURS: usize = 64;
 
 /// Converts bytes, in pieces of any size, to text that is safe to write to a terminal.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Screen {
     scanner: Scanner,
     /// The first bytes of an incomplete character.
@@ -18,6 +18,13 @@ pub struct Screen {
     coloured: bool,
     /// True while the last line has no newline.
     open: bool,
+}
+
+impl Default for Screen {
+    fn default() -> Self {
+        let (partial, coloured, open) = Default::default();
+        Self { scanner: Scanner::for_terminal(), partial, coloured, open }
+    }
 }
 
 impl Screen {
@@ -49,7 +56,7 @@ impl Screen {
         if !std::mem::take(&mut self.partial).is_empty() {
             self.character('\u{fffd}', &mut out);
         }
-        self.scanner = Scanner::default();
+        self.scanner = Scanner::for_terminal();
         if std::mem::take(&mut self.coloured) {
             out.push_str("\u{1b}[0m");
         }
