@@ -1,6 +1,6 @@
 //! The status of a node's supervised actors by name, for readiness, metrics, and the reason why a node exits.
 //!
-//! Supervisors report to it.
+//! Must not depend on what the actors do or when they are restarted. Supervisors report to it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -11,13 +11,13 @@ use domain::Timestamp;
 use metrics::{counter, gauge};
 use tokio::time::Instant;
 
+use crate::clock;
 use crate::mailbox::Backlog;
 use crate::metrics::{ACTOR_RESTARTS, ACTORS_DOWN};
-use expansion::clock;
 
 /// A child's status. Restarts are counted within its supervisor's window.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ActorStatus {
+pub enum Standing {
     Running {
         restarts: usize,
         /// More than half of the allowed restarts are used. The child runs now but is unreliable.
@@ -36,7 +36,7 @@ pub enum ActorStatus {
 
 /// A problem with a node's actors, worded for people.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ActorProblem {
+pub enum Trouble {
     #[error(
         "{child} is down and will be restarted (restart {restarts} within {window:?}); last failure: {last}"
     )]
@@ -62,7 +62,7 @@ pub enum ActorProblem {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct ChildInfo {
+pub(crate) struct Identity {
     /// Unique within a node.
     pub(crate) name: &'static str,
     /// The type of the actor. `Task` for a task owned by an actor.
@@ -77,7 +77,7 @@ pub struct Actor {
     pub name: &'static str,
     /// The type of the actor.
     pub kind: &'static str,
-    pub status: ActorStatus,
+    pub standing: Standing,
     /// When it last started or ended.
     pub since: Timestamp,
     /// Restarts since this node started.
@@ -86,123 +86,116 @@ pub struct Actor {
     pub waiting: Option<usize>,
 }
 
-struct ChildRecord {
-    info: ChildInfo,
+struct Record {
+    identity: Identity,
     up: bool,
     given_up: bool,
     since: Timestamp,
-    total_restarts: u64,
+    total: u64,
     restarts: VecDeque<Instant>,
-    max_restarts: usize,
+    permitted: usize,
     window: Duration,
-    last_failure: String,
+    last: String,
 }
 
-impl ChildRecord {
-    fn new(info: &ChildInfo, limit: RestartLimit) -> Self {
+impl Record {
+    fn new(identity: &Identity, limit: Limit) -> Self {
         Self {
-            info: info.clone(),
+            identity: identity.clone(),
             up: true,
             given_up: false,
             since: clock::now(),
-            total_restarts: 0,
+            total: 0,
             restarts: VecDeque::new(),
-            max_restarts: limit.max_restarts,
+            permitted: limit.permitted,
             window: limit.window,
-            last_failure: String::new(),
+            last: String::new(),
         }
     }
 }
 
 #[derive(Default)]
 struct Inner {
-    children: BTreeMap<&'static str, ChildRecord>,
+    children: BTreeMap<&'static str, Record>,
     /// The first child that failed for good. Later ones are consequences.
-    given_up: Option<ActorProblem>,
+    given_up: Option<Trouble>,
 }
 
 /// Where supervisors report their children's status. Clones share it. Names are unique within a node.
 #[derive(Clone, Default)]
-pub struct StatusBoard(Arc<Mutex<Inner>>);
+pub struct Board(Arc<Mutex<Inner>>);
 
-impl fmt::Debug for StatusBoard {
+impl fmt::Debug for Board {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.statuses()).finish()
+        f.debug_map().entries(self.standings()).finish()
     }
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct RestartLimit {
-    pub(crate) max_restarts: usize,
+pub(crate) struct Limit {
+    pub(crate) permitted: usize,
     pub(crate) window: Duration,
 }
 
-impl StatusBoard {
+impl Board {
     fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The child has started or restarted.
-    pub(crate) fn record_started(&self, child: &ChildInfo, limit: RestartLimit) {
+    pub(crate) fn up(&self, child: &Identity, limit: Limit) {
         let mut inner = self.lock();
-        let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
+        let record = inner.children.entry(child.name).or_insert_with(|| Record::new(child, limit));
         let again = u64::from(!record.up);
         (record.up, record.since) = (true, clock::now());
-        record.total_restarts += again;
+        record.total += again;
         // Record zero, too, so that monitoring sees the first restart as a change.
         counter!(ACTOR_RESTARTS, "actor" => child.name).increment(again);
-        update_down_gauge(&inner);
+        count(&inner);
     }
 
     /// The child ended and will be restarted. `restarts` are those within the window, including this one.
-    pub(crate) fn record_failed(
-        &self,
-        child: &ChildInfo,
-        limit: RestartLimit,
-        restarts: VecDeque<Instant>,
-        last: String,
-    ) {
+    pub(crate) fn down(&self, child: &Identity, limit: Limit, restarts: VecDeque<Instant>, last: String) {
         let mut inner = self.lock();
-        let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
-        (record.up, record.since, record.restarts, record.last_failure) =
-            (false, clock::now(), restarts, last);
-        update_down_gauge(&inner);
+        let record = inner.children.entry(child.name).or_insert_with(|| Record::new(child, limit));
+        (record.up, record.since, record.restarts, record.last) = (false, clock::now(), restarts, last);
+        count(&inner);
     }
 
     /// The child ended and will not be restarted.
-    pub(crate) fn record_given_up(&self, child: &'static str, why: String) {
+    pub(crate) fn given_up(&self, child: &'static str, why: String) {
         let mut inner = self.lock();
         if let Some(record) = inner.children.get_mut(child) {
-            (record.up, record.given_up, record.last_failure) = (false, true, why.clone());
+            (record.up, record.given_up, record.last) = (false, true, why.clone());
         }
-        inner.given_up.get_or_insert(ActorProblem::GivenUp { child, last: why });
-        update_down_gauge(&inner);
+        inner.given_up.get_or_insert(Trouble::GivenUp { child, last: why });
+        count(&inner);
     }
 
     /// The supervisor stopped the child, so the child is not reported as down.
-    pub(crate) fn record_stopped(&self, child: &'static str) {
+    pub(crate) fn gone(&self, child: &'static str) {
         let mut inner = self.lock();
         inner.children.remove(child);
-        update_down_gauge(&inner);
+        count(&inner);
     }
 
     /// All children's status.
     #[must_use]
-    pub fn statuses(&self) -> Vec<(&'static str, ActorStatus)> {
+    pub fn standings(&self) -> Vec<(&'static str, Standing)> {
         let now = Instant::now();
-        self.lock().children.iter().map(|(name, record)| (*name, record.status(now))).collect()
+        self.lock().children.iter().map(|(name, record)| (*name, record.standing(now))).collect()
     }
 
     #[must_use]
     pub fn actors(&self) -> Vec<Actor> {
         let now = Instant::now();
-        let actor = |record: &ChildRecord| Actor {
-            name: record.info.name,
-            kind: record.info.kind,
-            status: record.status(now),
+        let actor = |record: &Record| Actor {
+            name: record.identity.name,
+            kind: record.identity.kind,
+            standing: record.standing(now),
             since: record.since,
-            restarts: record.total_restarts,
-            waiting: record.info.backlog.as_ref().map(Backlog::count),
+            restarts: record.total,
+            waiting: record.identity.backlog.as_ref().map(Backlog::count),
         };
         self.lock().children.values().map(actor).collect()
     }
@@ -210,52 +203,51 @@ impl StatusBoard {
     /// The most serious problem. None while all children run and none has used more than half of its allowed
     /// restarts.
     #[must_use]
-    pub fn worst_problem(&self) -> Option<ActorProblem> {
-        self.problem_at(Instant::now())
+    pub fn trouble(&self) -> Option<Trouble> {
+        self.trouble_at(Instant::now())
     }
 
-    fn problem_at(&self, now: Instant) -> Option<ActorProblem> {
+    fn trouble_at(&self, now: Instant) -> Option<Trouble> {
         let inner = self.lock();
-        let problem = |(child, record): (&&'static str, &ChildRecord)| record.problem(child, now);
-        let first =
-            |down: bool| inner.children.iter().filter(|(_, record)| record.up != down).find_map(problem);
+        let told = |(child, record): (&&'static str, &Record)| record.trouble(child, now);
+        let first = |down: bool| inner.children.iter().filter(|(_, record)| record.up != down).find_map(told);
         inner.given_up.clone().or_else(|| first(true)).or_else(|| first(false))
     }
 
     /// Why the first child was given up, if one was. This is why the node exits.
     #[must_use]
-    pub fn fatal_failure(&self) -> Option<String> {
+    pub fn last_words(&self) -> Option<String> {
         self.lock().given_up.as_ref().map(ToString::to_string)
     }
 }
 
-fn update_down_gauge(inner: &Inner) {
+fn count(inner: &Inner) {
     gauge!(ACTORS_DOWN).set(inner.children.values().filter(|record| !record.up).count() as f64);
 }
 
-impl ChildRecord {
-    fn recent_restarts(&self, now: Instant) -> usize {
+impl Record {
+    fn recent(&self, now: Instant) -> usize {
         self.restarts.iter().filter(|at| now.duration_since(**at) <= self.window).count()
     }
 
     fn is_storm(&self, restarts: usize) -> bool {
-        restarts > self.max_restarts / 2
+        restarts > self.permitted / 2
     }
 
-    fn status(&self, now: Instant) -> ActorStatus {
-        let (restarts, last) = (self.recent_restarts(now), self.last_failure.clone());
+    fn standing(&self, now: Instant) -> Standing {
+        let (restarts, last) = (self.recent(now), self.last.clone());
         match (self.up, self.given_up) {
-            (true, _) => ActorStatus::Running { restarts, storm: self.is_storm(restarts), last },
-            (false, false) => ActorStatus::Restarting { restarts, last },
-            (false, true) => ActorStatus::GivenUp { last },
+            (true, _) => Standing::Running { restarts, storm: self.is_storm(restarts), last },
+            (false, false) => Standing::Restarting { restarts, last },
+            (false, true) => Standing::GivenUp { last },
         }
     }
 
-    fn problem(&self, child: &'static str, now: Instant) -> Option<ActorProblem> {
-        let (restarts, window, last) = (self.recent_restarts(now), self.window, self.last_failure.clone());
+    fn trouble(&self, child: &'static str, now: Instant) -> Option<Trouble> {
+        let (restarts, window, last) = (self.recent(now), self.window, self.last.clone());
         match self.up {
-            false => Some(ActorProblem::Down { child, restarts, window, last }),
-            true => self.is_storm(restarts).then_some(ActorProblem::Storm { child, restarts, window, last }),
+            false => Some(Trouble::Down { child, restarts, window, last }),
+            true => self.is_storm(restarts).then_some(Trouble::Storm { child, restarts, window, last }),
         }
     }
 }
@@ -264,33 +256,32 @@ impl ChildRecord {
 mod tests {
     use super::*;
 
-    const LIMIT: RestartLimit = RestartLimit { max_restarts: 4, window: Duration::from_secs(60) };
+    const LIMIT: Limit = Limit { permitted: 4, window: Duration::from_secs(60) };
 
     #[test]
     fn trouble_names_down_children_first_and_ends_with_the_window() {
-        let (board, now) = (StatusBoard::default(), Instant::now());
-        let [a, b] = ["a", "b"].map(|name| ChildInfo { name, kind: "Task", backlog: None });
+        let (board, now) = (Board::default(), Instant::now());
+        let [a, b] = ["a", "b"].map(|name| Identity { name, kind: "Task", backlog: None });
         for child in [&a, &b] {
-            board.record_started(child, LIMIT);
+            board.up(child, LIMIT);
         }
-        let fails =
-            |child, times| board.record_failed(child, LIMIT, vec![now; times].into(), "words".to_owned());
+        let fails = |child, times| board.down(child, LIMIT, vec![now; times].into(), "words".to_owned());
         fails(&a, 2);
-        board.record_started(&a, LIMIT);
-        assert_eq!(board.problem_at(now), None, "half of what it may");
+        board.up(&a, LIMIT);
+        assert_eq!(board.trouble_at(now), None, "half of what it may");
         fails(&a, 3);
-        board.record_started(&a, LIMIT);
-        let storm = board.problem_at(now + LIMIT.window);
-        assert!(matches!(storm, Some(ActorProblem::Storm { child: "a", restarts: 3, .. })), "{storm:?}");
+        board.up(&a, LIMIT);
+        let storm = board.trouble_at(now + LIMIT.window);
+        assert!(matches!(storm, Some(Trouble::Storm { child: "a", restarts: 3, .. })), "{storm:?}");
         fails(&b, 1);
-        let down = board.problem_at(now);
-        assert!(matches!(down, Some(ActorProblem::Down { child: "b", restarts: 1, .. })), "{down:?}");
-        board.record_started(&b, LIMIT);
+        let down = board.trouble_at(now);
+        assert!(matches!(down, Some(Trouble::Down { child: "b", restarts: 1, .. })), "{down:?}");
+        board.up(&b, LIMIT);
         let later = now + LIMIT.window + Duration::from_millis(1);
-        assert_eq!(board.problem_at(later), None);
-        board.record_given_up("a", "first".to_owned());
-        board.record_given_up("b", "of it".to_owned());
-        assert_eq!(board.fatal_failure().as_deref(), Some("first"));
-        assert_eq!(board.problem_at(later).map(|trouble| trouble.to_string()).as_deref(), Some("first"));
+        assert_eq!(board.trouble_at(later), None);
+        board.given_up("a", "first".to_owned());
+        board.given_up("b", "of it".to_owned());
+        assert_eq!(board.last_words().as_deref(), Some("first"));
+        assert_eq!(board.trouble_at(later).map(|trouble| trouble.to_string()).as_deref(), Some("first"));
     }
 }

@@ -5,10 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use attempt::work::{AttemptResult, Work};
-use containers::{
-    ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, ListedContainer, ListedState,
-};
+use actors::runner::work::{Finished, Work};
+use containers::{ContainerId, ContainerSpec, Error, Executor, Exit, FakeExecutor, Found, FoundState};
 use domain::{Action, JobSpec, Outcome, StepSpec};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -68,8 +66,8 @@ impl Slow {
 }
 
 impl Executor for Slow {
-    fn path_in_job(&self, directory: &Path, inside: &str) -> PathBuf {
-        self.inner.path_in_job(directory, inside)
+    fn seen(&self, directory: &Path, inside: &str) -> PathBuf {
+        self.inner.seen(directory, inside)
     }
     fn ensure_image(&self, image: &str) -> BoxFuture<'_, Result<(), Error>> {
         self.inner.ensure_image(image)
@@ -99,10 +97,10 @@ impl Executor for Slow {
     fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>> {
         self.inner.forget_slots(from)
     }
-    fn list(&self) -> BoxFuture<'_, Result<Vec<ListedContainer>, Error>> {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, Error>> {
         let listed = self.inner.list().map(|mut answer| {
             if self.silent.borrow().starting.is_some() {
-                answer.iter_mut().flatten().for_each(|found| found.state = ListedState::Created);
+                answer.iter_mut().flatten().for_each(|found| found.state = FoundState::Created);
             }
             self.answer(self.silent.borrow().list, answer)
         });
@@ -200,7 +198,7 @@ async fn kill_works_while_the_engine_does_not_answer() {
 }
 
 /// Stops the attempt's init from outside, as an engine does when it shuts down.
-async fn ended_from_outside(rig: &Rig) -> AttemptResult {
+async fn ended_from_outside(rig: &Rig) -> Finished {
     let running = rig.begin(false);
     rig.appears("workspace/ready").await;
     let id = rig.containers().await[0].0.clone();
@@ -331,11 +329,7 @@ async fn timed_out_checkout_releases_the_mirror() {
     let checkout = StepSpec {
         timeout_minutes: "0.02".to_owned(),
         continue_on_error: "true".to_owned(),
-        ..rig::step(Action::Native {
-            what: domain::BuiltinAction::Checkout,
-            with: Vec::new(),
-            version: 0.into(),
-        })
+        ..rig::step(Action::Native { what: domain::Native::Checkout, with: Vec::new(), version: 0.into() })
     };
     let script = "echo mine > mine; while [ ! -e stop ]; do sleep 0.02; done; cat mine";
     let spec = spec(vec![checkout.clone(), checkout, run(script)]);

@@ -1,9 +1,10 @@
 //! Consensus and storage: openraft with our own log store, state machine adapter and snapshots.
 //!
-//! The `domain` crate defines what a command means.
+//! Must not depend on actors, HTTP or Docker. The `domain` crate defines what a command means.
 
-mod authorization;
+mod asked;
 pub mod backup;
+mod birth;
 mod bootstrap;
 mod changes;
 mod checkpoints;
@@ -11,17 +12,14 @@ mod client;
 pub mod clock;
 mod connection;
 pub mod disk;
-mod disk_space;
-mod encoding;
+mod forms;
 pub mod identity;
 mod log;
-mod markers;
 mod members;
 mod metrics;
 mod network;
 mod on_behalf;
 mod options;
-mod outcome;
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
 #[cfg(not(feature = "planted-bugs"))]
@@ -35,33 +33,31 @@ mod runtime;
 mod server;
 mod snapshot;
 mod snapshot_dir;
-mod snapshot_trigger;
-mod startup_check;
+mod snapshot_due;
+mod space;
 mod state_machine;
-mod status;
 mod store;
+mod stored;
 pub mod transport;
 mod types;
 mod wire;
 
-pub use authorization::Bearer;
+pub use asked::Bearer;
 pub use bootstrap::TOKEN_FILE;
 pub use changes::Changes;
 pub use checkpoints::StateHashes;
-pub use client::{Client, ClientOptions, NodeRaftStatus};
-pub use disk_space::Space;
-pub use log::{LogDoubt, LogSizes, LogStore};
+pub use client::{Client, ClientOptions, NodeStanding};
+pub use log::{Doubt, LogSizes, LogStore};
 pub use members::{
-    InvalidJoinTicket, JoinCredentials, JoinError, JoinTicket, JoiningNode, Member, MembersError,
-    RemovalNotice, Role, Voting, joined_cluster, mark_joined,
+    JoinError, Member, MembersError, Newcomer, NoTicket, Papers, Removed, Role, Ticket, Voting, mark_joined,
+    marked_joined,
 };
 pub use metrics::describe as describe_metrics;
-pub use on_behalf::AuthorizedStore;
+pub use on_behalf::OnBehalf;
 pub use options::{Compaction, OpenError, Options, Timings};
-pub use outcome::{Committed, ProposeError};
 pub use runtime::Runtime;
 pub use snapshot::{SnapshotError, SnapshotFile};
-pub use state_machine::{AppliedState, StateMachine, View};
-pub use status::{Leadership, Status};
-pub use store::Store;
+pub use space::Space;
+pub use state_machine::{Applied, StateMachine, View};
+pub use store::{Committed, Leadership, ProposeError, Status, Store};
 pub use types::{NodeAddress, Proposal, TypeConfig};

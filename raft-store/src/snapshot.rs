@@ -8,11 +8,11 @@ use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::disk::atomic_file::Cursor;
+use crate::disk::whole::Cursor;
 use crate::disk::{Disk, DiskFile};
-use crate::quarantine::REPAIR_HINT;
+use crate::quarantine::REPAIR;
 use crate::types::TypeConfig;
-use domain::{ClusterState, SinceFormat};
+use domain::{Added, ClusterState};
 use openraft::alias::SnapshotMetaOf;
 use serde::{Deserialize, Serialize};
 
@@ -89,12 +89,12 @@ pub enum SnapshotError {
     #[error("snapshot {}: {action}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "snapshot {} is damaged: {why}; it was not used. {REPAIR_HINT}",
+        "snapshot {} is damaged: {why}; it was not used. {REPAIR}",
         path.display()
     )]
     Damaged { path: PathBuf, why: String },
     #[error("snapshot {} was written by a later release; start that release here again, or a later one", path.display())]
-    NewerFormat { path: PathBuf },
+    Later { path: PathBuf },
 }
 
 impl From<SnapshotError> for io::Error {
@@ -116,26 +116,26 @@ macro_rules! records {
 
         /// The borrowed form of [`Record`], for writing.
         #[derive(Serialize)]
-        enum RecordRef<'a> {
+        enum Lying<'a> {
             Scalars(Scalars),
             $($variant(&'a $key, &'a $value),)*
         }
 
-        impl RecordRef<'_> {
+        impl Lying<'_> {
             /// Passes on every record of a state. The order does not depend on the history of the state.
-            fn for_each_record(state: &ClusterState, mut take: impl FnMut(&RecordRef<'_>) -> Result<(), SnapshotError>) -> Result<(), SnapshotError> {
-                take(&RecordRef::Scalars(Scalars::from_state(state)))?;
+            fn each(state: &ClusterState, mut take: impl FnMut(&Lying<'_>) -> Result<(), SnapshotError>) -> Result<(), SnapshotError> {
+                take(&Lying::Scalars(Scalars::of(state)))?;
                 $(for (key, value) in state.$table.iter() {
-                    take(&RecordRef::$variant(key, value))?;
+                    take(&Lying::$variant(key, value))?;
                 })*
                 Ok(())
             }
         }
 
         impl Record {
-            fn store_in(self, state: &mut ClusterState) {
+            fn put(self, state: &mut ClusterState) {
                 match self {
-                    Record::Scalars(scalars) => scalars.store_in(state),
+                    Record::Scalars(scalars) => scalars.put(state),
                     // These tables store common parts of their values only once.
                     Record::Node(key, value) => state.put_node(key, value),
                     Record::Run(key, value) => state.put_run(key, value),
@@ -156,16 +156,16 @@ struct Scalars {
     now: domain::Timestamp,
     ad_hoc_number: u64,
     open_jobs: u32,
-    release: SinceFormat<2, domain::Release>,
+    release: Added<2, domain::Release>,
 }
 
 impl Scalars {
-    fn from_state(state: &ClusterState) -> Self {
+    fn of(state: &ClusterState) -> Self {
         let ClusterState { cluster, now, ad_hoc_number, open_jobs, release, .. } = *state;
         Self { cluster, now, ad_hoc_number, open_jobs, release: release.into() }
     }
 
-    fn store_in(self, state: &mut ClusterState) {
+    fn put(self, state: &mut ClusterState) {
         let Self { cluster, now, ad_hoc_number, open_jobs, release } = self;
         (state.cluster, state.now, state.release) = (cluster, now, *release);
         (state.ad_hoc_number, state.open_jobs) = (ad_hoc_number, open_jobs);
@@ -174,7 +174,7 @@ impl Scalars {
 
 #[derive(Serialize, Deserialize)]
 struct Header {
-    #[serde(with = "crate::encoding")]
+    #[serde(with = "crate::forms")]
     meta: SnapshotMetaOf<TypeConfig>,
     /// Written for nodes of the first release, which compare it. This build relies on the checksums instead,
     /// because Rust may change its hashes between versions.
@@ -202,7 +202,7 @@ pub(crate) fn write(
         path,
     };
     writer.record(&Header { meta: meta.clone(), state_hash: state.hash() })?;
-    RecordRef::for_each_record(state, |record| writer.record(record))?;
+    Lying::each(state, |record| writer.record(record))?;
     writer.flush()?;
     let end = End { records: writer.records, crc: writer.crc.clone().finalize() };
     writer.record(&end)?;
@@ -226,12 +226,11 @@ pub(crate) fn read(file: &Arc<dyn DiskFile>, path: &Path) -> Result<Content, Sna
         {
             break;
         }
-        let record: Record =
-            codec::decode(&reader.body, MAX_RECORD).map_err(|_| reader.newer_format_error())?;
-        record.store_in(&mut state);
+        let record: Record = codec::decode(&reader.body, MAX_RECORD).map_err(|_| reader.later())?;
+        record.put(&mut state);
         records += 1;
     }
-    reader.expect_end()?;
+    reader.nothing_more()?;
     state.recount();
     Ok(Content { meta: header.meta, state })
 }
@@ -284,19 +283,19 @@ impl<'a, R: Read> Reader<'a, R> {
         Self { input, crc: crc32fast::Hasher::new(), path, body: Vec::new() }
     }
 
-    fn read_checked(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
-        self.input.read_exact(bytes).map_err(|source| self.read_error(source))?;
+    fn exact(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
+        self.input.read_exact(bytes).map_err(|source| self.unread(source))?;
         self.crc.update(bytes);
         Ok(())
     }
 
     fn head(&mut self) -> Result<Header, SnapshotError> {
         let mut magic = [0; 8];
-        self.read_checked(&mut magic)?;
+        self.exact(&mut magic)?;
         if magic != *MAGIC {
-            let has_newer_magic = magic[..7] == MAGIC[..7] && magic[7] > MAGIC[7];
-            return Err(match has_newer_magic {
-                true => self.newer_format_error(),
+            let names_a_later = magic[..7] == MAGIC[..7] && magic[7] > MAGIC[7];
+            return Err(match names_a_later {
+                true => self.later(),
                 false => self.damaged("it does not begin like a snapshot"),
             });
         }
@@ -305,14 +304,14 @@ impl<'a, R: Read> Reader<'a, R> {
 
     fn next_body(&mut self) -> Result<(), SnapshotError> {
         let (mut length, mut crc) = ([0; 4], [0; 4]);
-        self.read_checked(&mut length)?;
-        self.read_checked(&mut crc)?;
+        self.exact(&mut length)?;
+        self.exact(&mut crc)?;
         let length = u32::from_le_bytes(length) as usize;
         if length > MAX_RECORD {
             return Err(self.damaged(format!("a record of {length} bytes, the limit is {MAX_RECORD}")));
         }
         self.body.resize(length, 0);
-        self.input.read_exact(&mut self.body).map_err(|source| self.read_error(source))?;
+        self.input.read_exact(&mut self.body).map_err(|source| self.unread(source))?;
         self.crc.update(&self.body);
         if crc32fast::hash(&self.body) != u32::from_le_bytes(crc) {
             return Err(self.damaged("the checksum of a record does not match"));
@@ -322,10 +321,10 @@ impl<'a, R: Read> Reader<'a, R> {
 
     fn decode<T: serde::de::DeserializeOwned>(&mut self) -> Result<T, SnapshotError> {
         self.next_body()?;
-        codec::decode(&self.body, MAX_RECORD).map_err(|_| self.newer_format_error())
+        codec::decode(&self.body, MAX_RECORD).map_err(|_| self.later())
     }
 
-    fn expect_end(&mut self) -> Result<(), SnapshotError> {
+    fn nothing_more(&mut self) -> Result<(), SnapshotError> {
         match self.input.read(&mut [0]) {
             Ok(0) => Ok(()),
             Ok(_) => Err(self.damaged("there is data after its end")),
@@ -333,7 +332,7 @@ impl<'a, R: Read> Reader<'a, R> {
         }
     }
 
-    fn read_error(&self, source: io::Error) -> SnapshotError {
+    fn unread(&self, source: io::Error) -> SnapshotError {
         match source.kind() {
             io::ErrorKind::UnexpectedEof => self.damaged("unexpected end of file"),
             _ => SnapshotError::Io { action: "read", path: self.path.to_owned(), source },
@@ -341,8 +340,8 @@ impl<'a, R: Read> Reader<'a, R> {
     }
 
     /// For a record that cannot be decoded. Its checksum is right, so a later release wrote it.
-    fn newer_format_error(&self) -> SnapshotError {
-        SnapshotError::NewerFormat { path: self.path.to_owned() }
+    fn later(&self) -> SnapshotError {
+        SnapshotError::Later { path: self.path.to_owned() }
     }
 
     fn damaged(&self, why: impl ToString) -> SnapshotError {

@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Gateway;
-use super::envelope::{self, Answer, Outcome, Rejection, Request, TicketedRequest};
-use super::tickets::NO_TICKET;
+use super::envelope::{self, Answer, Outcome, Rejection, Request, Sealed};
+use super::tickets::NONE;
 
 #[derive(RactorClusterMessage)]
 pub(super) enum InboxMessage {
@@ -46,20 +46,20 @@ impl Actor for Inbox {
         state: &mut InboxState,
     ) -> Result<(), ActorProcessingErr> {
         let Ok(permit) = Arc::clone(&self.limit).try_acquire_owned() else {
-            send_reply(reply, &Err(Rejection::Busy));
+            answer(reply, &Err(Rejection::Busy));
             return Ok(());
         };
-        let request = match self.decode_and_authenticate(&bytes) {
+        let request = match self.open(&bytes) {
             Ok(request) => request,
             Err(outcome) => {
-                send_reply(reply, &outcome);
+                answer(reply, &outcome);
                 return Ok(());
             }
         };
         let (work, stop) = ((self.gateway.inner.handler)(request), state.stop.clone());
         state.tracker.spawn(async move {
             let outcome = stop.run_until_cancelled(work).await.unwrap_or(Err(Rejection::Unavailable));
-            send_reply(reply, &outcome);
+            answer(reply, &outcome);
             drop(permit);
         });
         Ok(())
@@ -79,21 +79,21 @@ impl Actor for Inbox {
 
 impl Inbox {
     /// The request to carry out, or the answer if there is nothing to do.
-    fn decode_and_authenticate(&self, bytes: &[u8]) -> Result<Request, Outcome> {
+    fn open(&self, bytes: &[u8]) -> Result<Request, Outcome> {
         let inner = &self.gateway.inner;
-        let TicketedRequest { ticket, request } =
+        let Sealed { ticket, request } =
             envelope::decode(bytes).map_err(|why| Err(Rejection::Malformed { why }))?;
         if let Request::Introduce { from, ticket } = request {
-            inner.tickets.store_received(from, ticket);
+            inner.tickets.take(from, ticket);
             return Err(Ok(Answer::Done));
         }
-        if let Some(node) = request.claimed_sender() {
+        if let Some(node) = request.speaks_for() {
             let state = inner.replica.state();
             let name = state.nodes.get(&node).map(|node| &node.name);
             // The handler refuses nodes that are unknown here.
-            if name.is_some_and(|name| !inner.tickets.belongs_to(ticket, name.as_str())) {
-                if ticket != NO_TICKET {
-                    inner.tickets.count_refusal();
+            if name.is_some_and(|name| !inner.tickets.is_of(ticket, name.as_str())) {
+                if ticket != NONE {
+                    inner.tickets.refuse();
                     tracing::warn!(%node, "refused a request sent on behalf of another node");
                 }
                 return Err(Err(Rejection::NotIntroduced));
@@ -103,7 +103,7 @@ impl Inbox {
     }
 }
 
-fn send_reply(reply: RpcReplyPort<Vec<u8>>, outcome: &Outcome) {
+fn answer(reply: RpcReplyPort<Vec<u8>>, outcome: &Outcome) {
     match envelope::encode(outcome) {
         // An error means that the caller has stopped waiting.
         Ok(bytes) => drop(reply.send(bytes)),

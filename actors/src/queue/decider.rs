@@ -7,31 +7,30 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use domain::{ClusterState, JobId, Reply, RepoId, Verdict};
-use expansion::contexts::needs::{self, Needs};
-use expansion::contexts::{self};
-use expansion::isolation;
-use expansion::isolation::tasks::Decide;
-use faults::Point;
+use domain::{ClusterState, Command, JobId, Reply, RepoId, Verdict, limits};
 use ractor::ActorProcessingErr;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use workflow::NoFiles;
-use workflow::contexts::RunFacts;
+use workflow::contexts::Facts;
 
-use super::QueueContext;
+use super::Shared;
+use crate::contexts;
+use crate::contexts::needs::{self, Needs};
+use crate::isolation::{self, tasks::Decide};
 use crate::replica::ProposeError;
+use faults::Point;
 
 /// Maximum number of a repository's jobs that are decided in one round.
-const MAX_BATCH: usize = 64;
+const BATCH: usize = 64;
 /// Maximum number of repositories whose jobs are being decided.
 const MAX_REPOS: usize = 16;
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut effects = queue.replica.effects();
-    let mut tick = tokio::time::interval(queue.options.reconcile);
+pub(super) async fn run(shared: Shared, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+    let mut effects = shared.replica.effects();
+    let mut tick = tokio::time::interval(shared.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut rounds, mut busy) = (JoinSet::new(), HashSet::new());
     loop {
@@ -53,13 +52,13 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
             },
             _ = tick.tick() => {}
         }
-        for (repo, jobs) in batches(&queue.replica.state(), &busy) {
+        for (repo, jobs) in batches(&shared.replica.state(), &busy) {
             busy.insert(repo);
-            let queue = queue.clone();
+            let shared = shared.clone();
             rounds.spawn(async move {
                 let mut is_done = true;
                 for job in jobs {
-                    is_done &= decide(&queue, job).await;
+                    is_done &= decide(&shared, job).await;
                 }
                 (repo, is_done)
             });
@@ -75,16 +74,16 @@ fn batches(state: &ClusterState, busy: &HashSet<Option<RepoId>>) -> BTreeMap<Opt
         let has_room = batches.contains_key(&repo) || busy.len() + batches.len() < MAX_REPOS;
         if has_room && !busy.contains(&repo) {
             let batch = batches.entry(repo).or_default();
-            batch.extend((batch.len() < MAX_BATCH).then_some(*job));
+            batch.extend((batch.len() < BATCH).then_some(*job));
         }
     }
     batches
 }
 
 /// Returns whether the verdict was accepted.
-async fn decide(queue: &QueueContext, job: JobId) -> bool {
-    let verdict = match decide_task(&queue.replica.state(), job) {
-        Ok(task) => queue.options.isolation.run(task, Arc::new(NoFiles)).await,
+async fn decide(shared: &Shared, job: JobId) -> bool {
+    let verdict = match task(&shared.replica.state(), job) {
+        Ok(task) => shared.options.isolation.run(task, Arc::new(NoFiles)).await,
         Err(reason) => Ok(Verdict::Fail { reason }),
     };
     let verdict = match verdict {
@@ -96,11 +95,11 @@ async fn decide(queue: &QueueContext, job: JobId) -> bool {
         // Fail the job: it would otherwise crash again and again without anybody noticing.
         Err(error) => Verdict::Fail { reason: format!("failed to decide the job: {error}") },
     };
-    let mut proposed = queue.replica.propose(domain::DecideJob { job, verdict }.into()).await;
+    let mut proposed = shared.replica.propose(Command::DecideJob { job, verdict }).await;
     if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
         // It would always be too large, so report it where people see it.
         let verdict = Verdict::Fail { reason: format!("the decided job is too large: {error}") };
-        proposed = queue.replica.propose(domain::DecideJob { job, verdict }.into()).await;
+        proposed = shared.replica.propose(Command::DecideJob { job, verdict }).await;
     }
     match proposed {
         Ok(Reply::Refused(refusal)) => tracing::debug!(%job, %refusal, "job was already decided"),
@@ -110,18 +109,17 @@ async fn decide(queue: &QueueContext, job: JobId) -> bool {
     false
 }
 
-fn decide_task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
+fn task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
     let unknown = || format!("job {id} is not in the state");
     let (job, run) = (state.jobs.get(&id).ok_or_else(unknown)?, state.runs.get(&id.run).ok_or_else(unknown)?);
-
-    let undecided = codec::job_spec(state, id)
-        .map_err(|error| format!("cannot read the specification of job {id}: {error}"))?
-        .ok_or_else(unknown)?;
+    let bytes = state.specs.get(&id).ok_or_else(unknown)?;
+    let undecided = codec::decode(&bytes.0, limits::MAX_SPEC_BYTES)
+        .map_err(|error| format!("cannot read the specification of job {id}: {error}"))?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
-    let facts = RunFacts {
+    let facts = Facts {
         variables: needs::variables(state, run.repo),
-        labels: contexts::cluster_labels(state),
-        ..contexts::run_facts(repo, id.run, run, state.first_runs.get(&id.run))
+        labels: contexts::labels(state),
+        ..contexts::known(repo, id.run, run, state.first_runs.get(&id.run))
     };
     Ok(Decide {
         undecided,
@@ -129,9 +127,9 @@ fn decide_task(state: &ClusterState, id: JobId) -> Result<Decide, String> {
         contexts: state.contexts.get(&id).map(ToString::to_string).unwrap_or_default(),
         event: Arc::clone(&run.event),
         facts,
-        before: needs::ancestor_results(state, id),
+        before: needs::before(state, id),
         cancelled: run.cancel_requested,
-        needs: Needs::from_state(state, id),
+        needs: Needs::of_job(state, id),
         release: state.release,
     })
 }

@@ -2,11 +2,12 @@
 
 use clap::Subcommand;
 use domain::{DeliveryId, RepoName};
+use reqwest::Method;
+use serde_json::{Value, json};
 
-use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, output, table, times};
-use api::dto::DeliveryView;
-use api::operations::deliveries::{CancelDelivery, GetDelivery, ListDeliveries};
+use super::pages::{self, Limit, Show};
+use super::{Client, Failure, table};
+use crate::api::dto::DeliveryView;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -41,27 +42,33 @@ enum Command {
     },
 }
 
+/// Returns the exit code.
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure> {
     match (args.id, args.command) {
         (Some(id), None) | (None, Some(Command::Show { id })) => show(client, id, json).await?,
-        (None, None) => list(client, ListDeliveries::default(), Limit::default(), json).await?,
+        (None, None) => list(client, &[], Limit::default(), json).await?,
         (None, Some(Command::List { repo, waiting, limit })) => {
-            let (repo, waiting) = (repo.map(|repo| repo.to_string()), waiting.then_some(true));
-            list(client, ListDeliveries { repo, waiting, ..ListDeliveries::default() }, limit, json).await?;
+            let filters =
+                [("repo", repo.as_ref().map(RepoName::as_str)), ("waiting", waiting.then_some("true"))];
+            list(client, &filters, limit, json).await?;
         }
         (None, Some(Command::Cancel { id })) => {
-            let answer = client.call(&CancelDelivery { delivery: id.to_string() }).await?;
-            output::print_result(&answer, &format!("delivery {id} starts no runs"), json)?;
+            let answer =
+                client.call(Method::POST, &format!("/v1/deliveries/{id}/cancel"), &json!({})).await?;
+            client.print_result(&answer, &format!("delivery {id} starts no runs"), json)?;
         }
         (Some(_), Some(_)) => return Err(Failure::IdAndCommand),
     }
     Ok(0)
 }
 
-async fn list(client: &Client, filter: ListDeliveries, limit: Limit, json: bool) -> Result<(), Failure> {
-    let list =
-        pagination::fetch(client, limit, |limit, cursor| ListDeliveries { limit, cursor, ..filter.clone() })
-            .await?;
+async fn list(
+    client: &Client,
+    filters: &[(&str, Option<&str>)],
+    limit: Limit,
+    json: bool,
+) -> Result<(), Failure> {
+    let list = pages::fetch(client, "/v1/deliveries", filters, limit).await?;
     let columns = ["delivery", "repo", "event", "ref", "state", "tries", "runs", "age", "reason"];
     let row = |one: DeliveryView| {
         vec![
@@ -72,24 +79,24 @@ async fn list(client: &Client, filter: ListDeliveries, limit: Limit, json: bool)
             one.state,
             one.tries.to_string(),
             one.runs.len().to_string(),
-            times::age(Some(one.accepted_at)),
+            table::age(Some(one.accepted_at)),
             table::or_dash(Some(&table::one_line(&one.reason))),
         ]
     };
-    ListFormat { noun: "deliveries", columns: &columns, row: &row }.print(&list, json)
+    Show { noun: "deliveries", columns: &columns, row: &row }.list(client, list, json)
 }
 
 async fn show(client: &Client, id: DeliveryId, json: bool) -> Result<(), Failure> {
-    let answer = client.call(&GetDelivery { delivery: id.to_string() }).await?;
+    let answer: Value = client.get(&format!("/v1/deliveries/{id}")).await?;
     if json {
-        output::print_json(&answer)?;
+        table::pretty(&answer)?;
         return Ok(());
     }
-    let delivery = answer.parse()?;
-    table::print_fields(&[
+    let delivery: DeliveryView = client.take(answer)?;
+    table::fields(&[
         ("delivery", delivery.id),
         ("state", delivery.state),
-        ("age", times::age(Some(delivery.accepted_at))),
+        ("age", table::age(Some(delivery.accepted_at))),
         ("tries", delivery.tries.to_string()),
         ("reason", delivery.reason),
         ("runs", delivery.runs.join("\n")),

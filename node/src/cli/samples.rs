@@ -2,7 +2,7 @@
 
 use serde_json::{from_value, json};
 
-use api::dto::{JobView, RunView};
+use crate::api::dto::{JobView, RunView};
 
 /// Run `demo#NUMBER`, without jobs.
 pub fn run(number: u64, outcome: Option<&str>) -> RunView {

@@ -1,0 +1,33 @@
+//! The parts of the last state that the planner compares with the next one. Keeping the whole state would keep
+//! the old versions of all changed jobs and attempts in memory, and the planner would have to free them.
+
+use std::sync::Arc;
+
+use crate::queue::Amount;
+use crate::tree::Tree;
+use crate::{CacheEntry, CacheId, ClusterState, Contents, Node, NodeId, NodeTraits, Policy, QueueKey, Table};
+
+#[derive(Default)]
+pub(super) struct Seen {
+    pub(super) policy: Arc<Policy>,
+    pub(super) queue: Table<QueueKey, ()>,
+    pub(super) nodes: Table<NodeId, Node>,
+    pub(super) used: Tree<NodeId, Amount>,
+    pub(super) traits: Table<NodeId, Arc<NodeTraits>>,
+    pub(super) contents: Table<NodeId, Arc<Contents>>,
+    pub(super) caches: Table<CacheId, CacheEntry>,
+}
+
+impl Seen {
+    pub(super) fn of(state: &ClusterState) -> Self {
+        Self {
+            policy: state.stored_policy.get(&()).cloned().unwrap_or_default(),
+            queue: state.queue.clone(),
+            nodes: state.nodes.clone(),
+            used: state.tally.nodes.clone(),
+            traits: state.traits.clone(),
+            contents: state.contents.clone(),
+            caches: state.caches.clone(),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Builds the full `github.event` for workflows: everything that the forge sent, combined with the known
+//! facts in GitHub's format.
+//!
+//! For forges that use GitHub's format, the payload itself takes precedence. For other forges, the facts in
+//! GitHub's format do, and the forge's own fields are added.
+
+use std::io::Write as _;
+
+use domain::limits::MAX_WHOLE_BYTES;
+use flate2::Compression;
+use flate2::write::ZlibEncoder;
+use serde_json::{Map, Value, json};
+
+use crate::shortened::{Reader, Unread};
+use crate::{Forge, bitbucket, gitlab};
+
+/// Limits a payload as JSON, in bytes. The long lists of a larger one are shortened.
+const MAX_BYTES: usize = 1 << 20;
+/// The list lengths to try, one after the other, until the payload is small enough.
+const LENGTHS: [usize; 7] = [usize::MAX, 1000, 300, 100, 30, 10, 3];
+
+/// JSON pointers to the ids that GitHub's payload has, for forges with another format. The first pointer that
+/// exists is used.
+#[derive(Default)]
+pub(crate) struct Ids {
+    pub(crate) sender: &'static [&'static str],
+    pub(crate) repository: &'static [&'static str],
+    pub(crate) owner: &'static [&'static str],
+}
+
+/// The payload as JSON in a zlib stream. Empty when it is not an object or cannot be made small enough.
+///
+/// Shortens lists until the payload is small enough. `shortened` then names the lists and their original
+/// lengths.
+pub(crate) fn packed(forge: Forge, sent: &[u8], known: &str) -> Vec<u8> {
+    for length in LENGTHS {
+        let mut reader = Reader::new(length, MAX_BYTES);
+        let sent = match reader.object(sent) {
+            Ok(sent) => sent,
+            Err(Unread::TooLarge) => continue,
+            Err(Unread::Invalid) => break,
+        };
+        let mut payload = merged(forge, sent, reader.object(known.as_bytes()).unwrap_or_default());
+        let shortened = reader.shortened();
+        if !shortened.is_empty() {
+            payload.insert("shortened".to_owned(), shortened.into());
+        }
+        let text = Value::Object(payload).to_string();
+        let packed = (text.len() <= MAX_BYTES).then(|| zlib(text.as_bytes()));
+        if let Some(packed) = packed.filter(|packed| packed.len() <= MAX_WHOLE_BYTES) {
+            return packed;
+        }
+    }
+    Vec::new()
+}
+
+fn merged(forge: Forge, mut sent: Map<String, Value>, mut known: Map<String, Value>) -> Map<String, Value> {
+    // Old versions of Gitea and Gogs write the webhook's secret into the body.
+    sent.remove("secret");
+    match forge {
+        Forge::GitHub | Forge::Gitea | Forge::Forgejo | Forge::Gogs => {
+            // Some of these forges use other values for these fields than GitHub.
+            for name in ["action", "ref"] {
+                sent.extend(known.remove(name).map(|value| (name.to_owned(), value)));
+            }
+            fill(&mut sent, known);
+            sent
+        }
+        Forge::GitLab => with_others(known, sent, &gitlab::IDS),
+        Forge::Bitbucket => with_others(known, sent, &bitbucket::IDS),
+        Forge::BitbucketDataCenter => with_others(known, sent, &crate::stash::IDS),
+        Forge::Generic => {
+            fill(&mut known, sent);
+            known
+        }
+    }
+}
+
+fn with_others(mut known: Map<String, Value>, sent: Map<String, Value>, ids: &Ids) -> Map<String, Value> {
+    let sent = Value::Object(sent);
+    let of = |places: &[&str]| places.iter().find_map(|place| sent.pointer(place)).cloned();
+    let mut told = Map::new();
+    if let Some(id) = of(ids.sender) {
+        told.insert("sender".to_owned(), json!({ "id": id }));
+    }
+    let mut repository = Map::new();
+    repository.extend(of(ids.repository).map(|id| ("id".to_owned(), id)));
+    repository.extend(of(ids.owner).map(|id| ("owner".to_owned(), json!({ "id": id }))));
+    told.insert("repository".to_owned(), Value::Object(repository));
+    fill(&mut known, told);
+    if let Value::Object(sent) = sent {
+        fill(&mut known, sent);
+    }
+    known
+}
+
+/// Recursively adds the fields that are missing in `into`.
+fn fill(into: &mut Map<String, Value>, from: Map<String, Value>) {
+    for (name, value) in from {
+        match (into.get_mut(&name), value) {
+            (None, value) => {
+                into.insert(name, value);
+            }
+            (Some(Value::Object(own)), Value::Object(other)) => fill(own, other),
+            (Some(_), _) => {}
+        }
+    }
+}
+
+fn zlib(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = ZlibEncoder::new(Vec::new(), Compression::default());
+    // Writing to memory cannot fail.
+    let written = encoder.write_all(bytes).and_then(|()| encoder.finish());
+    written.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+
+    use flate2::read::ZlibDecoder;
+
+    use super::*;
+
+    fn unpacked(packed: &[u8]) -> Value {
+        let mut text = String::new();
+        ZlibDecoder::new(packed).read_to_string(&mut text).unwrap_or_default();
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    #[test]
+    fn payloads_in_githubs_format_take_precedence_and_others_are_added() {
+        let known = r#"{"ref":"refs/heads/main","sender":{"login":"ann"},"repository":{"name":"app"}}"#;
+        let sent = br#"{"ref":"main","action":"synchronized","sender":{"id":5},"secret":"s","compare":"https://h","repository":null}"#;
+        let known = known.replace("{\"ref\"", "{\"action\":\"synchronize\",\"ref\"");
+        let own = unpacked(&packed(Forge::Gitea, sent, &known));
+        let wanted = json!({
+            "ref": "refs/heads/main", "action": "synchronize", "sender": { "id": 5, "login": "ann" }, "compare": "https://h", "repository": null,
+        });
+        assert_eq!(own, wanted);
+        let sent = br#"{"ref":"main","user_id":7,"project_id":9,"project":{"id":9}}"#;
+        let other = unpacked(&packed(Forge::GitLab, sent, &known));
+        assert_eq!((&other["ref"], &other["project"]["id"]), (&json!("refs/heads/main"), &json!(9)));
+        assert_eq!((&other["sender"]["id"], &other["repository"]["id"]), (&json!(7), &json!(9)));
+        assert!(packed(Forge::GitHub, b"[]", &known).is_empty());
+    }
+
+    #[test]
+    fn long_lists_of_a_large_payload_are_shortened_and_named() {
+        let commit = |n: usize| json!({ "id": n, "added": vec!["x".repeat(50); n % 50] });
+        let commits: Vec<_> = (0..4000).map(commit).collect();
+        let sent = json!({ "commits": commits, "after": "a" }).to_string();
+        let found = unpacked(&packed(Forge::GitHub, sent.as_bytes(), "{}"));
+        assert_eq!((&found["after"], &found["shortened"][0]), (&json!("a"), &json!("commits (4000)")));
+        let left = found["commits"].as_array().map_or(0, Vec::len);
+        assert!(LENGTHS.contains(&left), "{left}");
+        // A single long text cannot be shortened. No payload is better than half of one.
+        let sent = json!({ "x": "x".repeat(MAX_BYTES) }).to_string();
+        assert!(packed(Forge::GitHub, sent.as_bytes(), "{}").is_empty());
+    }
+}

@@ -1,0 +1,150 @@
+//! Puts answers about the queue into words, so that the command line and the pages say the same.
+
+use std::fmt;
+
+use pages::text::{bytes, count, duration, relative};
+
+use super::{ExplanationView, JobView, NodeSample, NodeView, QueueView, ScopeView};
+
+fn mebibytes(mib: u32) -> String {
+    bytes(u64::from(mib) << 20)
+}
+
+fn joined(parts: impl IntoIterator<Item = String>) -> String {
+    Vec::from_iter(parts).join(", ")
+}
+
+/// "3 of 10", or "3" without a limit.
+fn of_limit(used: Option<u32>, limit: Option<u32>) -> String {
+    match (used, limit) {
+        (Some(used), Some(limit)) => format!("{used} of {limit}"),
+        (Some(used), None) => used.to_string(),
+        (None, _) => "-".to_owned(),
+    }
+}
+
+impl QueueView {
+    pub(crate) const SCOPE_COLUMNS: [&str; 7] =
+        ["Scope", "Weight", "Fair share", "Usage", "Jobs at once", "Starts per minute", "Open jobs"];
+
+    /// The cells for [`Self::SCOPE_COLUMNS`]. Shares without open jobs lend their part to the others.
+    pub(crate) fn scope_rows(&self) -> impl Iterator<Item = Vec<String>> {
+        let claim = |scope: &ScopeView| scope.weight.filter(|_| scope.open > Some(0)).map(u64::from);
+        let usage = |scope: &ScopeView| scope.weight.map(|_| scope.usage);
+        let percent = |part: Option<u64>, whole: u64| {
+            let rounded = part.and_then(|part| (part * 100 + whole / 2).checked_div(whole));
+            rounded.map_or("-".to_owned(), |percent| format!("{percent}%"))
+        };
+        let claimed: u64 = self.scopes.iter().filter_map(claim).sum();
+        let used: u64 = self.scopes.iter().filter_map(usage).sum();
+        self.scopes.iter().map(move |scope| {
+            vec![
+                scope.title.clone(),
+                of_limit(scope.weight, None),
+                percent(claim(scope), claimed),
+                percent(usage(scope), used),
+                of_limit(Some(scope.active), scope.limits.jobs_at_once),
+                of_limit(scope.recent_starts, scope.limits.starts_per_minute),
+                of_limit(scope.open, scope.limits.open_jobs),
+            ]
+        })
+    }
+
+    pub(crate) fn aging(&self) -> String {
+        format!("1 point of priority per {}", count(self.aging_seconds as usize, "second"))
+    }
+
+    pub(crate) fn preemptions(&self) -> String {
+        match self.preemptions_per_hour {
+            0 => "off".to_owned(),
+            budget => format!("{} of {budget} in the last hour", self.recent_preemptions),
+        }
+    }
+}
+
+impl ExplanationView {
+    pub(crate) const ABOUT_DUE: &str =
+        "Due is not a start time: from then on, new jobs of its share rank behind this one.";
+
+    pub(crate) fn share_in_words(&self) -> String {
+        let ScopeView { title, weight, active, .. } = &self.share;
+        format!("{title}, weight {}, {} on nodes", weight.unwrap_or(1), count(*active as usize, "job"))
+    }
+
+    pub(crate) fn due_in_words(&self, now: u64) -> String {
+        // `relative` rounds to hours, which would contradict the bound beside it.
+        let when = match self.due_at.saturating_sub(now) {
+            0..1000 => relative(self.due_at, now),
+            left => format!("in {}", duration(left)),
+        };
+        match self.wait_bound_seconds {
+            0 => when,
+            bound => format!("{when} (wait bound: {})", duration(bound * 1000)),
+        }
+    }
+
+    /// All nodes with what is true of each, the closest to taking the job first.
+    pub(crate) fn verdicts(&self) -> impl Iterator<Item = (&NodeSample, &str)> {
+        let fitting = (self.fitting.count > 0).then_some((&self.fitting, "it has room for the job"));
+        fitting.into_iter().chain(self.rejected.iter().map(|group| (&group.nodes, group.reason.as_str())))
+    }
+}
+
+impl fmt::Display for NodeSample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.names.join(", "))?;
+        match self.count.saturating_sub(self.names.len()) {
+            0 => Ok(()),
+            more => write!(f, " and {more} more"),
+        }
+    }
+}
+
+impl JobView {
+    /// What the job asks of its node, as names and values. Leaves out what it does not use.
+    pub(crate) fn placement_facts(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let asked = &self.requirements;
+        let idle = if asked.idle_cpus { " and idle ones" } else { "" };
+        let cpus = format!("{} CPU{idle}", f64::from(asked.cpu_millis) / 1000.0);
+        let memory = if asked.fair_memory { "memory or more (a fair part of its node's)" } else { "memory" };
+        let sizes = [(asked.memory_mib, memory), (asked.disk_mib, "disk")].into_iter();
+        let sizes = sizes.filter(|(mib, _)| *mib > 0).map(|(mib, of)| format!("{} {of}", mebibytes(mib)));
+        let devices = asked.devices.iter().map(|(kind, count)| format!("{count} {kind}"));
+        let facts = [
+            (
+                "priority",
+                format!("{}{}", self.priority, if asked.preemptible { ", preemptible" } else { "" }),
+            ),
+            ("resources", joined(std::iter::once(cpus).chain(sizes).chain(devices))),
+            ("labels", self.labels.join(", ")),
+            ("requires", asked.require.clone().unwrap_or_default()),
+            ("prefers", asked.prefer.join("; ")),
+            ("tolerates", asked.tolerate.join(", ")),
+            (
+                "devices",
+                joined(self.devices.iter().map(|(kind, ids)| format!("{kind} [{}]", ids.join(", ")))),
+            ),
+        ];
+        facts.into_iter().filter(|(_, value)| !value.is_empty())
+    }
+}
+
+impl NodeView {
+    pub(crate) fn reserved_disk(&self) -> String {
+        format!("{} of {}", mebibytes(self.reserved_disk_mib), mebibytes(self.disk_mib))
+    }
+
+    /// One line for each kind of device.
+    pub(crate) fn device_lines(&self) -> Vec<String> {
+        let line = |(kind, ids): (&String, &Vec<String>)| {
+            let busy = self.busy_devices.get(kind).unwrap_or(&0);
+            format!("{kind} [{}]: {busy} of {} in use", ids.join(", "), ids.len())
+        };
+        self.devices.iter().map(line).collect()
+    }
+
+    /// Each as `name=value`.
+    pub(crate) fn attribute_pairs(&self) -> Vec<String> {
+        self.attributes.iter().map(|(name, value)| format!("{name}={value}")).collect()
+    }
+}

@@ -1,0 +1,149 @@
+//! All nodes, and one node with its attempts.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use domain::{AttemptId, ClusterState, Node, NodeId, Right};
+use maud::{Markup, html};
+use pages::text::bytes;
+use pages::widgets::{card, fact, slots, table, table_card, tags};
+use pages::{Page, Section, Status};
+
+use super::parts::{job_name, job_status, run_link, status_of};
+use super::visit::Visit;
+use crate::api::dto::NodeView;
+use crate::api::{Problem, scan};
+use crate::health::Condition;
+
+const FINISHED_ATTEMPTS: usize = 25;
+
+pub(super) fn leader(visit: &Visit) -> Option<NodeId> {
+    visit.api.store.live_leader()
+}
+
+pub(super) fn by_name(state: &ClusterState) -> Vec<(NodeId, &Node)> {
+    let mut nodes: Vec<_> = state.nodes.iter().map(|(id, node)| (*id, node)).collect();
+    nodes.sort_by_key(|(_, node)| &node.name);
+    nodes
+}
+
+pub(super) fn find<'a>(state: &'a ClusterState, name: &str) -> Result<(NodeId, &'a Node), Problem> {
+    let found = state.nodes.iter().find(|(_, node)| node.name.as_str() == name);
+    found.map(|(id, node)| (*id, node)).ok_or_else(|| Problem::not_found("node", &name))
+}
+
+pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&Condition>) -> Markup {
+    html! {
+        @if node.lost { (Status::Lost.pill()) }
+        @else if condition.is_some_and(|it| it.is_unreachable) { (Status::Failed.pill_with("Unreachable")) }
+        @else if condition.is_some_and(|it| !it.obstacles.is_empty()) { (Status::Failed.pill_with("Unfit")) }
+        @else if node.leave.is_some() { (Status::Held.pill_with("Stopping")) }
+        @else if node.drain { (Status::Held.pill_with("Draining")) }
+        @else { (Status::Succeeded.pill_with("Ready")) }
+        @if leader(visit) == Some(id) { " " (Status::Running.pill_with("Leader")) }
+    }
+}
+
+/// The slots, CPUs and memory that jobs have reserved.
+fn load(state: &ClusterState, id: NodeId, node: &Node) -> (Markup, String, String) {
+    let ((used, busy), all) = (state.used(id), node.capacity.resources);
+    let (cpus, memory) = (|millis| f64::from(millis) / 1000.0, |mib| bytes(u64::from(mib) << 20));
+    (
+        slots(busy, node.capacity.slots),
+        format!("{} of {}", cpus(used.cpu_millis), cpus(all.cpu_millis)),
+        format!("{} of {}", memory(used.memory_mib), memory(all.memory_mib)),
+    )
+}
+
+pub(super) fn list(visit: &Visit) -> Page {
+    let (state, conditions) = (visit.state(), visit.api.health.conditions());
+    let rows = html! {
+        @for (id, node) in by_name(&state) {
+            @let (slots, cpus, memory) = load(&state, id, node);
+            @let traits = state.traits_of(id);
+            tr {
+                td { a.name href={ "/nodes/" (node.name) } { (node.name) } }
+                td { (pills(visit, id, node, conditions.get(&id))) } td { (slots) } td { (cpus) } td { (memory) }
+                td { (traits.pool) } td { (tags(node.labels.iter())) } td { (tags(traits.taints.iter().map(String::as_str))) }
+                td { (node.version) }
+            }
+        }
+    };
+    let columns =
+        ["Name", "State", "Slots", "CPUs reserved", "Memory reserved", "Pool", "Labels", "Taints", "Version"];
+    let body = html! {
+        div.heading { h1 { "Nodes" } }
+        div.card { (table("Nodes", &columns, "No node has registered yet.", rows)) }
+    };
+    Page::new(Section::Nodes, "Nodes", body).live()
+}
+
+pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
+    let state = visit.state();
+    let (id, node) = find(&state, name)?;
+    let finished = scan(&state, move |state| last_finished(state, id)).await?;
+    let running: Vec<_> = state.held_jobs(id).map(|(id, job)| job.attempt_id(id)).collect();
+    let (slots, cpus, memory) = load(&state, id, node);
+    let condition = visit.api.health.conditions().remove(&id);
+    let view = NodeView::of(&state, id, node, condition.as_ref());
+    let (action, button) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
+    let body = html! {
+        div.heading {
+            h1 { (name) } (pills(visit, id, node, condition.as_ref()))
+            @if visit.may(Right::Admin) { div.actions { a.button href={ "/nodes/" (name) "/" (action) } { (button) } } }
+        }
+        @for obstacle in &view.obstacles { p.notice.failed { "This node takes no work: " (obstacle) "." } }
+        dl.card.facts {
+            (fact("Slots", slots)) (fact("CPUs reserved", cpus)) (fact("Memory reserved", memory))
+            (fact("Labels", tags(node.labels.iter()))) (fact("Version", &node.version))
+            (fact("Registered", visit.time(node.registered_at.0)))
+            @if let Some(until) = node.drain_until { (fact("Drain deadline", visit.time(until.0))) }
+            (fact("HTTP address", &node.http_addr)) (fact("Cluster address", &node.cluster_addr))
+        }
+        (card("Placement", traits(&view)))
+        (attempts(visit, &state, "Running attempts", &running))
+        (attempts(visit, &state, "Finished attempts", &finished))
+    };
+    Ok(Page::new(Section::Nodes, name, body).live())
+}
+
+fn traits(node: &NodeView) -> Markup {
+    let listed =
+        |all: &[String]| html! { @if all.is_empty() { "none" } (tags(all.iter().map(String::as_str))) };
+    html! {
+        dl.facts {
+            (fact("Pool", &node.pool)) (fact("Taints", listed(&node.taints))) (fact("Disk reserved", node.reserved_disk()))
+            (fact("Devices", listed(&node.device_lines()))) (fact("Attributes", listed(&node.attribute_pairs())))
+        }
+    }
+}
+
+fn last_finished(state: &ClusterState, node: NodeId) -> Vec<AttemptId> {
+    let mut last = BTreeSet::new();
+    for (id, attempt) in state.attempts.iter() {
+        if attempt.node == node && attempt.outcome.is_some() && !state.reused.contains(&id.job) {
+            last.insert((Reverse(attempt.finished_at), *id));
+            if last.len() > FINISHED_ATTEMPTS {
+                last.pop_last();
+            }
+        }
+    }
+    last.into_iter().map(|(_, id)| id).collect()
+}
+
+fn attempts(visit: &Visit, state: &ClusterState, title: &str, ids: &[AttemptId]) -> Markup {
+    let all = ids.iter().filter_map(|id| Some((id, state.attempts.get(id)?, state.jobs.get(&id.job)?)));
+    let rows = html! {
+        @for (id, attempt, job) in all {
+            tr {
+                td {
+                    (attempt.outcome.map_or_else(|| job_status(state, id.job, job), status_of).icon()) " "
+                    a.name href={ "/jobs/" (id.job) "?attempt=" (id.number) } { (job_name(job)) }
+                }
+                td { (run_link(state, id.job.run)) } td { (id.number) } td { (visit.time(attempt.placed_at.0)) }
+                td { (visit.elapsed(attempt.placed_at, attempt.finished_at)) }
+            }
+        }
+    };
+    table_card(title, &["Job", "Run", "Attempt", "Started", "Duration"], "None.", rows)
+}
